@@ -54,11 +54,12 @@ enum client_form {
 };
 
 /* Bits of client_record.flags (docs/reference/protocol.md). */
-#define CLIENT_RECORD_OWN 1u	  /* sent by another device of this account */
-#define CLIENT_RECORD_REQUEST 2u  /* the sender or the group has not been accepted */
-#define CLIENT_RECORD_GONE 16u	  /* the server no longer has the content */
-#define CLIENT_RECORD_POINTER 32u /* a group message whose body must be fetched separately */
-#define CLIENT_RECORD_ACCEPT 64u  /* set by the sender, whose user consents to the conversation */
+#define CLIENT_RECORD_OWN 1u	    /* sent by another device of this account */
+#define CLIENT_RECORD_REQUEST 2u    /* the sender or the group has not been accepted */
+#define CLIENT_RECORD_GONE 16u	    /* the server no longer has the content */
+#define CLIENT_RECORD_POINTER 32u   /* a group message whose body must be fetched separately */
+#define CLIENT_RECORD_ACCEPT 64u    /* set by the sender, whose user consents to the conversation */
+#define CLIENT_RECORD_REPLAYED 128u /* a group change that a member has returned after a restore */
 
 /* A row of the key store, with an encrypted value. Writing an empty value deletes the row. */
 struct client_row {

@@ -26,7 +26,8 @@ enum deliver_flag {
 	/* The inbox was full, so this copy of a group message has no body. The client fetches it
 	 * from the group by `offset`. */
 	DELIVER_POINTER = 32,
-	DELIVER_ACCEPT = 64, /* the sender's user consents to the conversation */
+	DELIVER_ACCEPT = 64,	/* the sender's user consents to the conversation */
+	DELIVER_REPLAYED = 128, /* a group change that a member has returned after a restore */
 };
 
 /* Appends the record headers for a `send` frame. `keys` and `list` name the frame's fields with

@@ -20,6 +20,7 @@
 #define CHAT_FLAG_OWN 1u	  /* the recipient is the sender */
 #define CHAT_FLAG_POINTER 32u	  /* the body was left out; fetch it with chat_get_record */
 #define CHAT_FLAG_ACCEPT 64u	  /* set by the sender, whose user consents to the conversation */
+#define CHAT_FLAG_REPLAYED 128u	  /* a group change that a member has returned after a restore */
 #define CHAT_PROFILE_ENTRY_LEN 48 /* a big-endian account ID and its encrypted profile key */
 #define CHAT_RECORD_OVERHEAD FSM_RECORD_OVERHEAD /* bytes per copy, besides its body */
 

@@ -352,6 +352,7 @@ static int append_again(struct fsm *m, struct groupstate *state, const struct gr
 		return ST_CLOCK;
 	if (commit_change(m, state, change, req->change.data, req->change.len, stamp, nonce))
 		return ST_GROUP_BUSY;
+	m->recs[m->n_recs - 1].msg_flags |= CHAT_FLAG_REPLAYED;
 	group_hold_start(m, group_row(m, req->group));
 	group_hold_update(m, state, NULL);
 	return ST_OK;

@@ -127,7 +127,8 @@ struct message {
 	char problem[40], waiting[40];
 	uint32_t must_reach; /* devices, if it is sent */
 	uint32_t may_reach;  /* users */
-	uint32_t departed;   /* users who began to leave its group while it was pending */
+	uint32_t unlisted; /* users that its sender did not list as members while it was pending */
+	uint32_t departed; /* users who began to leave its group while it was pending */
 	struct sighting on[WORLD_DEVICES_MAX];
 };
 

@@ -110,9 +110,10 @@ enum delivery_decrypt_result groups_check_resend(struct session_manager *m,
 	/* Its recipient may not know of a message that a restore has lost, and request it again. */
 	bool lost = answer->lamport && answer->hash.len && sessions_is_after_restore(m);
 	const struct sessions_group *g;
-	struct content c;
+	struct content c = { .kind = CONTENT_UNKNOWN, .conversation = answer->group };
 
-	if (!content_read(&c, &m->cfg.format, answer->data) || !is_group_id(c.conversation))
+	if ((answer->data.len && !content_read(&c, &m->cfg.format, answer->data)) ||
+	    !is_group_id(c.conversation))
 		return DELIVERY_DECRYPT_OK;
 	kept.resent_group = c.conversation;
 	g = groups_find(m, c.conversation);

@@ -58,6 +58,8 @@ static uint64_t group_of_secret(const struct session_manager *m, const struct co
 	struct content resent;
 	uint64_t group;
 
+	if (c->kind == CONTENT_RESEND && !c->data.len)
+		return c->group;
 	if (c->kind == CONTENT_RESEND)
 		return !content_read(&resent, &m->cfg.format, c->data) ? 0 : resent.conversation;
 	if (c->kind == CONTENT_SENDER_KEY)

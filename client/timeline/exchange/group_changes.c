@@ -12,6 +12,7 @@
 #include "base/map.h"
 #include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/exchange/invitations.h"
+#include "client/timeline/exchange/resend_answers.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/controls.h"
 #include "client/timeline/model/pools.h"
@@ -133,6 +134,7 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 		return false;
 	if (known && !(stored.flags & ROW_UNPLACED)) {
 		set_place(row, stored.lamport, stored.time_ms, stored.inbox);
+		row->flags |= stored.flags & ROW_LOST_ADMISSION;
 	} else {
 		row->position = msgrow_last_position(q, c->group) + 1;
 		row->lamport = row->position >> 8;
@@ -145,7 +147,7 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 {
 	struct groupchange c;
 	struct msgrow row;
-	bool valid;
+	bool valid, known;
 
 	valid = is_group_id(r->group) && r->body.len &&
 		!groupchange_decode(&c, r->body.data, r->body.len, NULL) && c.group == r->group;
@@ -159,11 +161,19 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 		invitations_on_added_by_contact(q, c.group, r->lamport);
 	if (!valid || concerns_only_keys(&c))
 		return;
-	if (find_change(q, c.group, c.hash, &row)) {
+	known = find_change(q, c.group, c.hash, &row);
+	if (!known)
+		init_change(q, &c, &row);
+	/* An import or an unverified notice places a change without applying it. */
+	if (r->flags & CLIENT_RECORD_REPLAYED && (!row.inbox || row.lane == LANE_HIDDEN) &&
+	    (c.action == GROUPCHANGE_JOIN || groupchange_admits(&c))) {
+		row.flags |= ROW_LOST_ADMISSION | ROW_UNPLACED;
+		resend_on_lost_admission(q, c.group, r->lamport);
+	}
+	if (known) {
 		move_change(q, &row, r->lamport, r->time_ms, r->n);
 		return;
 	}
-	init_change(q, &c, &row);
 	set_place(&row, r->lamport, r->time_ms, r->n);
 	msgrow_hide(q, &row, HIDDEN_ROW_MS);
 	insert_change(q, &c, &row);

@@ -155,6 +155,7 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 	if (accepted) {
 		start_ms = sessions_local_time(q->sessions, d->time_ms, d->composed_ms);
 		row->time_ms = d->time_ms < CLOCK_UNIX_MAX_MS ? d->time_ms : CLOCK_UNIX_MAX_MS;
+		resend_on_acknowledged(q, row);
 	} else {
 		row->flags |= ROW_REJECTED;
 		row->effect = EFFECT_NONE;

@@ -485,6 +485,23 @@ static void add_lost_record(struct quipu *q, const struct client_record *r, cons
 	add_request(q, &lost, "");
 }
 
+/* The session manager has checked the sender's device against the group that `c` names. */
+static void adopt_timestamp(struct quipu *q, const struct client_record *r, const struct content *c)
+{
+	struct client_record copy = *r;
+	struct msgrow row;
+
+	if (contacts_is_blocked(q, r->from) || !msgrow_find(q, r->from, c->ref.mid, &row) ||
+	    c->group != receive_record_of(&row).group)
+		return;
+	memcpy(copy.mid, row.mid, sizeof copy.mid);
+	copy.lamport = min_u64(c->lamport, r->lamport);
+	copy.time_ms = c->time_ms;
+	copy.cls = (uint8_t)msgrow_class(&row);
+	copy.group = c->group;
+	receive_repeated(q, &copy);
+}
+
 /* The message gets the place of the answer, unless receive_row() gives it the placeholder's. */
 void resend_on_answer(struct quipu *q, const struct client_record *r, const struct content *c)
 {
@@ -494,6 +511,10 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	struct msgrow row;
 	uint64_t ttl;
 
+	if (!c->data.len) {
+		adopt_timestamp(q, r, c);
+		return;
+	}
 	add_lost_record(q, r, c);
 	if (!msgrow_find(q, own ? c->ref.sender : r->from, c->ref.mid, &row) ||
 	    !(ttl = db_scalar(q->db, "SELECT ttl + 1 FROM resend_requests WHERE message = ?", "i",

@@ -34,6 +34,7 @@ enum cause {
 	CAUSE_UNDECRYPTABLE, /* the recipient has requested the message by its ID */
 	CAUSE_MISSED,	     /* the recipient has requested all that it may lack */
 	CAUSE_RESTORE,	     /* there is no request, but the server may have lost the message */
+	CAUSE_TIMESTAMP,     /* likewise, but all devices have it; see needs_timestamp() */
 };
 
 /* ---- Messages that cannot be resent ------------------------------------------------------ */
@@ -308,7 +309,7 @@ static void queue_answer(struct quipu *q, uint64_t account, const struct msgrow 
 		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1,"
 		" lost_in = lost_in | excluded.lost_in, restored = restored | excluded.restored",
 		"iiiiiiii", account, row->id, payer, contact, cost, runtime_steady_ms(q),
-		lost ? row->conversation : 0, cause == CAUSE_RESTORE);
+		lost ? row->conversation : 0, cause == CAUSE_RESTORE || cause == CAUSE_TIMESTAMP);
 	q->timeline->answers_us = 0;
 }
 
@@ -366,6 +367,37 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 
 #define SENT_SINCE " FROM messages INDEXED BY messages_settled WHERE settled <> 0 AND settled >= ?"
 
+/* The new member must not get these messages, because a faked restore would otherwise give it
+ * those from before its admission. */
+void resend_on_lost_admission(struct quipu *q, uint64_t group, uint64_t lamport)
+{
+	struct msgrow row = { .settled = counter_get(q, COUNTER_CHECKED) };
+
+	while (msgrow_get(q,
+			  db_scalar(q->db,
+				    "SELECT id" SENT_SINCE " AND conversation = ? AND flags & ?"
+				    " AND lamport < ? ORDER BY settled",
+				    "iiii", row.settled + 1, group, ROW_AFTER_RESTORE, lamport),
+			  &row))
+		if (!is_withdrawn(q, &row))
+			mark_not_resent(q, &row);
+}
+
+/* The acknowledgement can arrive after the notice of the admission. */
+void resend_on_acknowledged(struct quipu *q, struct msgrow *row)
+{
+	if (!sessions_is_after_restore(q->sessions))
+		return;
+	row->flags |= ROW_AFTER_RESTORE;
+	if (is_group_id(row->conversation) &&
+	    db_scalar(q->db,
+		      "SELECT 1 FROM messages INDEXED BY messages_conversation"
+		      " WHERE conversation = ? AND lane IN (?, ?) AND position > ? AND flags & ?",
+		      "iiiii", row->conversation, LANE_VISIBLE, LANE_HIDDEN, row->position,
+		      ROW_LOST_ADMISSION))
+		snprintf(row->problem, sizeof row->problem, "not-resent");
+}
+
 /* Treats the messages as if the account had requested them. Unless it has, they are free: their
  * number then depends only on what the user has sent. */
 static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, enum cause cause)
@@ -379,8 +411,14 @@ static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, 
 		uint64_t cost;
 
 		if (!msgrow_get(q, get_u64(ids->data + at), &row) || row.device != q->device ||
-		    !is_owed(q, &row, account) || !some_device_may_lack(q, &row, account))
+		    !is_owed(q, &row, account))
 			continue;
+		if (!some_device_may_lack(q, &row, account)) {
+			if (!requested && row.flags & ROW_AFTER_RESTORE)
+				queue_answer(q, account, &row, account, contact, 0,
+					     CAUSE_TIMESTAMP);
+			continue;
+		}
 		cost = requested ? row.bytes : 0;
 		if (obstacle(q, &row, account, cost, budget)) {
 			mark_not_resent(q, &row);
@@ -630,6 +668,16 @@ static bool encode_deletion_answer(struct quipu *q, const struct msgrow *deletio
 	return !content_encode(&c, out, NULL);
 }
 
+/* A device that has confirmed a message does not get it again. It may have the timestamp of the
+ * first copy, if one restore has lost the acknowledgement, and another one the second copy. */
+static bool needs_timestamp(struct quipu *q, uint64_t account, const struct msgrow *row)
+{
+	return row->flags & ROW_AFTER_RESTORE &&
+	       db_scalar(q->db,
+			 "SELECT restored FROM resend_answers WHERE account = ? AND message = ?",
+			 "ii", account, row->id);
+}
+
 /* Sets *entry to the answer's ID in the outbox. Returns false if the outbox has refused it. */
 static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *row,
 			uint64_t *entry)
@@ -651,6 +699,16 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 		answer.cls = msgrow_class(row);
 	}
 	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
+	if (answer.lamport && needs_timestamp(q, account, row)) {
+		struct content timestamp = answer;
+		uint64_t untracked;
+
+		timestamp.group = is_group_id(row->conversation) ? row->conversation : 0;
+		rv = sessions_send(q->sessions, account, &timestamp, answer_ttl_s(q, row),
+				   &untracked, NULL);
+		if (rv || !some_device_may_lack(q, row, account))
+			return rv != ERR_FULL;
+	}
 	if (needs_user_to_vouch(q, row, account) ?
 		    encode_deletion_answer(q, row, answer.ref.mid, &body) :
 	    omits_file(q, row, account) ? encode_without_file(row, &body) :

@@ -97,7 +97,11 @@ enum row_flag {
 	ROW_REPORTED_DELETED = 524288, /* a placeholder that has got a deletion answer */
 	ROW_RECALLED = 1048576,	       /* it must return from the outbox to the queue */
 	ROW_MENTIONS_ME = 2097152,
-	ROW_PLAYED = 16777216, /* see quipu_mark_played(); a view-once message was opened */
+	/* This device got its acknowledgement soon after a restore. It may thus have arrived twice,
+	 * or have preceded a lost change of its group. */
+	ROW_AFTER_RESTORE = 4194304,
+	ROW_LOST_ADMISSION = 8388608, /* messages from this device may have preceded its replay */
+	ROW_PLAYED = 16777216,	      /* see quipu_mark_played(); a view-once message was opened */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */

@@ -30,7 +30,7 @@ const KINDS = {
   TYPING: [9, 0, [], []],
   TIMER: [10, 3, ['timer'], []],
   RETRY: [11, 4, ['reason'], ['messages', 'reference']],
-  RESEND: [12, 4, ['reference', 'data'], ['version', 'hash', 'identity']],
+  RESEND: [12, 4, ['reference'], ['data', 'group', 'version', 'hash', 'identity']],
   SENDER_KEY: [13, 4, ['data'], ['recipient']],
   GROUP: [14, 3, ['text'], ['data', 'picture', 'description', 'profile', 'tableKey']],
   STATE: [15, 6, ['data'], []],

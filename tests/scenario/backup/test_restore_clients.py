@@ -791,6 +791,22 @@ def test_groups_get_their_lost_changes_back(site):
     assert "restored" not in site.texts("bob", "hikers")
 
 
+def test_sender_learns_that_its_message_has_preceded_a_lost_admission(site):
+    users = site.users
+    users.run("alice", "group", "create", "hikers", "bob")
+    site.quietly("bob", "--sync", "follow")
+    site.delivers("bob", "hikers", "alice", "before")
+    site.back_up()
+    users.run("alice", "group", "add", "hikers", "carol")
+    site.restore("bob")
+    site.quietly("bob", "send", "hikers", "missed")
+    site.quietly("alice", "--sync", "follow")
+    site.delivers("bob", "hikers", "carol", "after")
+    assert site.texts("carol", "hikers") == ["after"]
+    assert [each["text"] for each in users.json("bob", "history", "hikers")
+            if each.get("problem") == "not-resent"] == ["missed"]
+
+
 def test_restored_group_accepts_only_sealed_changes_at_first(site):
     node = site.node
     (admin,), (member,) = new_accounts(node, 1) + new_accounts(node, 1)

@@ -395,9 +395,21 @@ static void on_send(struct message *m)
 {
 	const struct group *g = group_of(m);
 
+	if (g)
+		m->unlisted |= ~listed_users(m->from, g);
 	if (g && world.n_restores)
 		m->may_reach |= g->departed & listed_users(m->from, g) &
 				~g->unlisted[m->from->index];
+}
+
+/* A pending message follows the changes that its sender fetches meanwhile. */
+static void on_event(struct device *d, const struct quipu_event *event)
+{
+	struct message *m = event->type == QUIPU_EVENT_SETTLED ? message_of(event->message) : NULL;
+	const struct group *g = m && m->from == d ? group_of(m) : NULL;
+
+	if (g)
+		m->unlisted |= ~listed_users(d, g);
 }
 
 static uint64_t restored_us; /* of the latest restore */
@@ -605,6 +617,21 @@ static void exempt_former_members(struct message *m)
 	}
 }
 
+/* A restore has lost an admission that the sender had not seen. The sender must be told. */
+static void exempt_unlisted_members(struct message *m)
+{
+	FOR_DEVICES(d)
+		if (world.n_restores && m->unlisted & BIT(d->user) && !m->on[d->index].rows &&
+		    !strcmp(m->problem, "not-resent"))
+			message_exempt(m, BIT(d), "reported as sent before a lost admission");
+}
+
+static void before_check(struct message *m)
+{
+	exempt_former_members(m);
+	exempt_unlisted_members(m);
+}
+
 /* A restore can lose a group that only a removed device knew. */
 static bool has_survived(const struct group *g)
 {
@@ -630,9 +657,10 @@ const struct workload groups_workload = {
 	.calm = calm,
 	.finish = finish,
 	.check = check,
-	.before_check = exempt_former_members,
+	.before_check = before_check,
 	.on_reregistering = on_reregistering,
 	.on_send = on_send,
+	.on_event = on_event,
 	.on_restore = on_restore,
 	.explains = explains,
 };

@@ -36,6 +36,8 @@ static void check_answer(const struct quipu *q, const struct message *m, uint32_
 		violation("m%u was resent to another account", m->number);
 	if (identity && identity != m->to->registered && q == m->to->primary->q)
 		violation("m%u was resent to a new identity", m->number);
+	if (!data.len)
+		return; /* a timestamp reveals nothing of the message */
 	if ((answerer == m->from_number || !is_deletion) &&
 	    (facts[m->number].confirmed & ~facts[m->number].entitled) >> q->device & 1)
 		violation("m%u was resent to a device that had confirmed it", m->number);

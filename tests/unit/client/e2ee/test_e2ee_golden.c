@@ -295,6 +295,11 @@ static void test_content_matches_golden(void **state)
 			break;
 		}
 		json_array_append_new(all, content_json(&c));
+		if (kind != CONTENT_RESEND)
+			continue;
+		c.data = bytes_of(NULL, 0);
+		c.group = 0x8000000000000002;
+		json_array_append_new(all, content_json(&c));
 	}
 	check_golden("content", all);
 }

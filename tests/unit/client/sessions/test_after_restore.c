@@ -108,6 +108,25 @@ static void resent_text_cannot_claim_a_class_that_its_sender_may_send(void **sta
 	assert_int_equal(groups_find(alice->sessions, f.group)->deferred.n, 1);
 }
 
+static void timestamp_waits_for_the_group_state_like_a_resent_message(void **state)
+{
+	static const uint8_t hash[SHA256_LEN];
+	struct test_device *sender = &f.devices[INTRUDER];
+	struct content answer = { .kind = CONTENT_RESEND,
+				  .ref.sender = sender->account,
+				  .group = f.group,
+				  .version = 99,
+				  .hash = bytes_of(hash, sizeof hash),
+				  .lamport = 1 };
+	uint64_t entry;
+
+	(void)state;
+	restore_server();
+	AZ(sessions_send(sender->sessions, alice->account, &answer, 0, &entry, NULL));
+	fixture_run(&f);
+	assert_int_equal(groups_find(alice->sessions, f.group)->deferred.n, 1);
+}
+
 static void resends_cannot_make_an_invented_group_known(void **state)
 {
 	(void)state;
@@ -208,6 +227,7 @@ int main(void)
 		T(refusal_from_the_known_cluster_epoch_is_final),
 		T(claim_that_precedes_the_return_of_a_lost_account_is_repeated),
 		T(resent_text_cannot_claim_a_class_that_its_sender_may_send),
+		T(timestamp_waits_for_the_group_state_like_a_resent_message),
 		T(resends_cannot_make_an_invented_group_known),
 		T(invented_groups_count_against_the_limit_of_their_sender),
 		T(invented_group_is_freed_with_its_last_message),

@@ -724,6 +724,154 @@ static void series_of_restores_does_not_resend_a_message_for_ever(void **state)
 	assert_string_equal(row_of(lost).problem, "not-resent");
 }
 
+static void confirmed_device_gets_only_the_timestamp_after_a_second_restore(void **state)
+{
+	uint64_t since_ms = f.now_ms, once = sent(EVE, "once"), twice;
+	struct client_store *store = f.q->sessions->cfg.store;
+	struct buf plain = BUF_INIT;
+	struct client_meta meta;
+	struct content answer;
+	size_t backlog;
+
+	(void)state;
+	list_devices("a");
+	follow_restore();
+	twice = sent(EVE, "twice");
+	confirm(1, once);
+	confirm(1, twice);
+	backlog = delivery_backlog(f.q->engine, EVE);
+	restore_to(since_ms);
+	assert_int_equal(delivery_backlog(f.q->engine, EVE), backlog + 1);
+	AZ(store->ops->load(store, &meta, keep_content, &plain, NULL));
+	AZ(content_decode(&answer, plain.data, plain.len, NULL));
+	assert_int_equal(answer.lamport, row_of(twice).lamport);
+	assert_int_equal(answer.data.len, 0);
+	buf_release(&plain);
+}
+
+/* Returns true if a timestamp from `from` moves a new message of Bob's. */
+static bool timestamp_moves_message(uint64_t from, uint64_t conversation, uint64_t named_group)
+{
+	struct client_record first = runtime_fixture_record(&f, BOB, conversation), second;
+	struct content answer = { .kind = CONTENT_RESEND, .ref.sender = BOB, .group = named_group };
+	struct msgrow row;
+
+	runtime_fixture_deliver(&f, first,
+				&(struct content){ .kind = CONTENT_TEXT,
+						   .conversation = first.group ? first.group : ME,
+						   .text = bytes_text("x") });
+	runtime_fixture_advance(&f, 1000);
+	second = runtime_fixture_record(&f, from, from);
+	memcpy(answer.ref.mid, first.mid, sizeof first.mid);
+	answer.lamport = second.lamport;
+	answer.time_ms = second.time_ms;
+	runtime_fixture_deliver(&f, second, &answer);
+	assert_true(msgrow_find(f.q, BOB, first.mid, &row));
+	return row.lamport == second.lamport && row.time_ms == second.time_ms;
+}
+
+static void only_its_author_moves_a_message_and_only_after_a_restore(void **state)
+{
+	(void)state;
+	assert_false(timestamp_moves_message(BOB, BOB, 0));
+	follow_restore();
+	assert_false(timestamp_moves_message(EVE, BOB, 0));
+	assert_true(timestamp_moves_message(BOB, BOB, 0));
+	assert_false(timestamp_moves_message(BOB, GROUP, 0));
+	assert_true(timestamp_moves_message(BOB, GROUP, GROUP));
+}
+
+static void deliver_change(const struct groupchange *c, uint32_t flags)
+{
+	struct client_record r = runtime_fixture_record(&f, ME, GROUP);
+	struct buf body = BUF_INIT;
+
+	groupchange_encode(&body, c);
+	r.cls = CLASS_EVENT;
+	r.form = CLIENT_PLAIN;
+	r.flags = flags;
+	runtime_fixture_deliver_encoded(&f, r, buf_bytes(&body));
+	buf_release(&body);
+}
+
+/* Delivers the notice of the group's next change, and returns that change. */
+static const struct groupchange *deliver_notice(enum groupchange_action action, uint64_t target,
+						uint32_t flags)
+{
+	static struct groupchange c;
+
+	groupstate_init_change(&groups_find(f.q->sessions, GROUP)->state, &c, action, ME, 1);
+	c.targets[c.n++] = target;
+	group_signer_sign(&c, NULL);
+	deliver_change(&c, flags);
+	return &c;
+}
+
+static void replayed_admission_marks_the_messages_since_the_restore(void **state)
+{
+	uint64_t before = sent(GROUP, "before"), direct, missed;
+
+	(void)state;
+	follow_restore();
+	direct = sent(EVE, "direct");
+	missed = sent(GROUP, "missed");
+	deliver_notice(GROUPCHANGE_ADD, BOB, CLIENT_RECORD_REPLAYED);
+	assert_string_equal(row_of(missed).problem, "not-resent");
+	assert_string_equal(row_of(before).problem, "");
+	assert_string_equal(row_of(direct).problem, "");
+	assert_string_equal(row_of(sent(GROUP, "later")).problem, "");
+}
+
+static void other_changes_after_a_restore_mark_no_message(void **state)
+{
+	const struct groupchange *admission;
+	uint64_t id;
+
+	(void)state;
+	follow_restore();
+	id = sent(GROUP, "x");
+	deliver_notice(GROUPCHANGE_REMOVE, EVE, CLIENT_RECORD_REPLAYED);
+	admission = deliver_notice(GROUPCHANGE_ADD, BOB, 0);
+	change_group(GROUPCHANGE_ADD, BOB);
+	/* A second restore has lost an admission that this device has seen. */
+	deliver_change(admission, CLIENT_RECORD_REPLAYED);
+	assert_string_equal(row_of(id).problem, "");
+}
+
+static void replayed_admission_marks_a_message_although_its_first_notice_has_arrived(void **state)
+{
+	const struct groupchange *unverified = deliver_notice(GROUPCHANGE_ADD, BOB, 0);
+	uint64_t id;
+
+	(void)state;
+	follow_restore();
+	id = sent(GROUP, "x");
+	deliver_change(unverified, CLIENT_RECORD_REPLAYED);
+	assert_string_equal(row_of(id).problem, "not-resent");
+}
+
+static void replayed_admission_marks_a_message_whose_acknowledgement_is_late(void **state)
+{
+	(void)state;
+	follow_restore();
+	for (uint64_t verified = 0; verified < 2; verified++) {
+		uint64_t id = runtime_fixture_send(&f, GROUP, "x");
+		struct client_settled d = { .to = GROUP,
+					    .outcome = CLIENT_ACKED,
+					    .lamport = ++f.lamport };
+
+		deliver_notice(GROUPCHANGE_ADD, BOB + verified, CLIENT_RECORD_REPLAYED);
+		if (verified)
+			change_group(GROUPCHANGE_ADD, BOB + verified);
+		runtime_fixture_advance(&f, 0);
+		d.id = row_of(id).seq;
+		memcpy(d.mid, row_of(id).mid, sizeof d.mid);
+		runtime_fixture_engine_event(
+			&f, &(struct delivery_event){ .type = DELIVERY_EV_SETTLED, .settled = &d });
+		assert_string_equal(row_of(id).problem, "not-resent");
+	}
+}
+
 /* Delivers a message twice, first undecryptably. Returns true if it has the second timestamp. */
 static bool repetition_moves_placeholder(uint64_t from, struct content c)
 {
@@ -931,6 +1079,12 @@ int main(void)
 		T(later_message_waits_for_an_older_one_whose_answer_is_lost),
 		T(answer_with_a_receipt_holds_nothing_back_after_another_restore),
 		T(series_of_restores_does_not_resend_a_message_for_ever),
+		T(confirmed_device_gets_only_the_timestamp_after_a_second_restore),
+		T(only_its_author_moves_a_message_and_only_after_a_restore),
+		T(replayed_admission_marks_the_messages_since_the_restore),
+		T(replayed_admission_marks_a_message_although_its_first_notice_has_arrived),
+		T(other_changes_after_a_restore_mark_no_message),
+		T(replayed_admission_marks_a_message_whose_acknowledgement_is_late),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
 		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
 		T(erased_message_never_reappears_through_an_answer_after_a_restore),
