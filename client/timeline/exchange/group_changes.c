@@ -143,6 +143,12 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 	return true;
 }
 
+static bool admits_member(const struct groupchange *c)
+{
+	return groupchange_admits(c) ||
+	       (c->action == GROUPCHANGE_JOIN && !groupchange_concerns_request(c));
+}
+
 void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 {
 	struct groupchange c;
@@ -164,12 +170,8 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 	known = find_change(q, c.group, c.hash, &row);
 	if (!known)
 		init_change(q, &c, &row);
-	/* An import or an unverified notice places a change without applying it. */
-	if (r->flags & CLIENT_RECORD_REPLAYED && (!row.inbox || row.lane == LANE_HIDDEN) &&
-	    (c.action == GROUPCHANGE_JOIN || groupchange_admits(&c))) {
-		row.flags |= ROW_LOST_ADMISSION | ROW_UNPLACED;
-		resend_on_lost_admission(q, c.group, r->lamport);
-	}
+	if (r->flags & CLIENT_RECORD_REPLAYED && admits_member(&c))
+		resend_on_lost_admission(q, &row, r->lamport);
 	if (known) {
 		move_change(q, &row, r->lamport, r->time_ms, r->n);
 		return;

@@ -368,16 +368,23 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 #define SENT_SINCE " FROM messages INDEXED BY messages_settled WHERE settled <> 0 AND settled >= ?"
 
 /* The new member must not get these messages, because a faked restore would otherwise give it
- * those from before its admission. */
-void resend_on_lost_admission(struct quipu *q, uint64_t group, uint64_t lamport)
+ * those from before its admission. A message that was queued after the change had been applied here
+ * has not missed it, and one that precedes the original was not meant for it. */
+void resend_on_lost_admission(struct quipu *q, struct msgrow *change, uint64_t lamport)
 {
+	bool applied = change->id && change->lane != LANE_HIDDEN && !(change->flags & ROW_IMPORTED);
+	uint64_t original = change->flags & ROW_UNPLACED ? 0 : change->lamport;
 	struct msgrow row = { .settled = counter_get(q, COUNTER_CHECKED) };
 
+	if (change->flags & ROW_UNPLACED)
+		change->flags |= ROW_LOST_ADMISSION;
 	while (msgrow_get(q,
 			  db_scalar(q->db,
 				    "SELECT id" SENT_SINCE " AND conversation = ? AND flags & ?"
-				    " AND lamport < ? ORDER BY settled",
-				    "iiii", row.settled + 1, group, ROW_AFTER_RESTORE, lamport),
+				    " AND lamport > ? AND lamport < ? AND +id < ? ORDER BY settled",
+				    "iiiiii", row.settled + 1, change->conversation,
+				    ROW_AFTER_RESTORE, original, lamport,
+				    applied ? change->id : (uint64_t)INT64_MAX),
 			  &row))
 		if (!is_withdrawn(q, &row))
 			mark_not_resent(q, &row);

@@ -272,8 +272,9 @@ static void withheld_list_stops_the_messages_of_linked_devices(void **state)
 	assert_string_equal(inject(&primary), "x\n");
 }
 
-/* Returns true if the recipient's session manager passes on a resent message of the group. */
-static bool resend_arrives(unsigned from, unsigned to)
+/* Returns true if the recipient's session manager passes on a resent message of the group, or its
+ * timestamp. */
+static bool resend_arrives(unsigned from, unsigned to, bool timestamp)
 {
 	struct content text = { .kind = CONTENT_TEXT,
 				.conversation = f.group,
@@ -285,7 +286,10 @@ static bool resend_arrives(unsigned from, unsigned to)
 
 	text.mid[0] = 1;
 	AZ(content_encode(&text, &plain, NULL));
-	answer.data = buf_bytes(&plain);
+	if (timestamp)
+		answer.group = f.group;
+	else
+		answer.data = buf_bytes(&plain);
 	buf_clear(&f.devices[to].received);
 	AZ(sessions_send(f.devices[from].sessions, f.devices[to].account, &answer, 0, &entry,
 			 NULL));
@@ -298,11 +302,15 @@ static void withheld_list_stops_resent_messages_in_both_directions(void **state)
 {
 	(void)state;
 	fixture_link_device(&f, LAPTOP, OWNER);
-	assert_true(resend_arrives(LAPTOP, ALICE));
-	assert_true(resend_arrives(ALICE, LAPTOP));
+	for (int timestamp = 0; timestamp < 2; timestamp++) {
+		assert_true(resend_arrives(LAPTOP, ALICE, timestamp));
+		assert_true(resend_arrives(ALICE, LAPTOP, timestamp));
+	}
 	remove_laptop_without_publication(ALICE, false);
-	assert_false(resend_arrives(LAPTOP, ALICE));
-	assert_false(resend_arrives(ALICE, LAPTOP));
+	for (int timestamp = 0; timestamp < 2; timestamp++) {
+		assert_false(resend_arrives(LAPTOP, ALICE, timestamp));
+		assert_false(resend_arrives(ALICE, LAPTOP, timestamp));
+	}
 }
 
 /* Returns a sender key of the laptop, whose removal Alice has just learned of. */

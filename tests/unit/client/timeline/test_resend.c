@@ -5,6 +5,7 @@
 #include "client/sessions/group_table.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/peers.h"
+#include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/model/rows.h"
@@ -749,6 +750,21 @@ static void confirmed_device_gets_only_the_timestamp_after_a_second_restore(void
 	buf_release(&plain);
 }
 
+static void timestamp_recalls_no_later_message(void **state)
+{
+	uint64_t since_ms = f.now_ms, later, entry;
+
+	(void)state;
+	list_devices("a");
+	follow_restore();
+	confirm(1, sent(EVE, "twice"));
+	later = runtime_fixture_send(&f, EVE, "later");
+	runtime_fixture_advance(&f, 0);
+	entry = row_of(later).seq;
+	restore_to(since_ms);
+	assert_int_equal(row_of(later).seq, entry);
+}
+
 /* Returns true if a timestamp from `from` moves a new message of Bob's. */
 static bool timestamp_moves_message(uint64_t from, uint64_t conversation, uint64_t named_group)
 {
@@ -781,6 +797,13 @@ static void only_its_author_moves_a_message_and_only_after_a_restore(void **stat
 	assert_true(timestamp_moves_message(BOB, GROUP, GROUP));
 }
 
+static void sign_next_change(struct groupchange *c, enum groupchange_action action, uint64_t target)
+{
+	groupstate_init_change(&groups_find(f.q->sessions, GROUP)->state, c, action, ME, 1);
+	c->targets[c->n++] = target;
+	group_signer_sign(c, NULL);
+}
+
 static void deliver_change(const struct groupchange *c, uint32_t flags)
 {
 	struct client_record r = runtime_fixture_record(&f, ME, GROUP);
@@ -800,9 +823,7 @@ static const struct groupchange *deliver_notice(enum groupchange_action action, 
 {
 	static struct groupchange c;
 
-	groupstate_init_change(&groups_find(f.q->sessions, GROUP)->state, &c, action, ME, 1);
-	c.targets[c.n++] = target;
-	group_signer_sign(&c, NULL);
+	sign_next_change(&c, action, target);
 	deliver_change(&c, flags);
 	return &c;
 }
@@ -825,7 +846,7 @@ static void replayed_admission_marks_the_messages_since_the_restore(void **state
 static void other_changes_after_a_restore_mark_no_message(void **state)
 {
 	const struct groupchange *admission;
-	uint64_t id;
+	uint64_t id, later;
 
 	(void)state;
 	follow_restore();
@@ -833,20 +854,42 @@ static void other_changes_after_a_restore_mark_no_message(void **state)
 	deliver_notice(GROUPCHANGE_REMOVE, EVE, CLIENT_RECORD_REPLAYED);
 	admission = deliver_notice(GROUPCHANGE_ADD, BOB, 0);
 	change_group(GROUPCHANGE_ADD, BOB);
+	later = sent(GROUP, "y");
 	/* A second restore has lost an admission that this device has seen. */
 	deliver_change(admission, CLIENT_RECORD_REPLAYED);
 	assert_string_equal(row_of(id).problem, "");
+	assert_string_equal(row_of(later).problem, "");
 }
 
 static void replayed_admission_marks_a_message_although_its_first_notice_has_arrived(void **state)
 {
-	const struct groupchange *unverified = deliver_notice(GROUPCHANGE_ADD, BOB, 0);
+	(void)state;
+	follow_restore();
+	for (uint64_t fetched = 0; fetched < 2; fetched++) {
+		const struct groupchange *c = deliver_notice(GROUPCHANGE_ADD, BOB + fetched, 0);
+		uint64_t id = sent(GROUP, "x");
+
+		if (fetched)
+			change_group(GROUPCHANGE_ADD, BOB + fetched);
+		deliver_change(c, CLIENT_RECORD_REPLAYED);
+		assert_string_equal(row_of(id).problem, "not-resent");
+	}
+}
+
+static void replayed_admission_marks_a_message_although_it_was_imported(void **state)
+{
+	const uint64_t original = ++f.lamport;
+	struct groupchange c;
 	uint64_t id;
 
 	(void)state;
+	sign_next_change(&c, GROUPCHANGE_ADD, BOB);
+	AZ(runtime_enter(f.q, 0, NULL));
+	assert_true(db_write(f.q->db) && group_changes_import(f.q, &c, original, f.now_ms));
+	AZ(runtime_leave(f.q, 0, NULL));
 	follow_restore();
 	id = sent(GROUP, "x");
-	deliver_change(unverified, CLIENT_RECORD_REPLAYED);
+	deliver_change(&c, CLIENT_RECORD_REPLAYED);
 	assert_string_equal(row_of(id).problem, "not-resent");
 }
 
@@ -1080,9 +1123,11 @@ int main(void)
 		T(answer_with_a_receipt_holds_nothing_back_after_another_restore),
 		T(series_of_restores_does_not_resend_a_message_for_ever),
 		T(confirmed_device_gets_only_the_timestamp_after_a_second_restore),
+		T(timestamp_recalls_no_later_message),
 		T(only_its_author_moves_a_message_and_only_after_a_restore),
 		T(replayed_admission_marks_the_messages_since_the_restore),
 		T(replayed_admission_marks_a_message_although_its_first_notice_has_arrived),
+		T(replayed_admission_marks_a_message_although_it_was_imported),
 		T(other_changes_after_a_restore_mark_no_message),
 		T(replayed_admission_marks_a_message_whose_acknowledgement_is_late),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
