@@ -1,9 +1,9 @@
 // The Vite configuration that builds the web app.
 import { readFileSync } from 'node:fs';
 import { defineConfig, type Plugin } from 'vite';
-import { LANGUAGES } from './app/i18n/languages';
-import { about } from './plugins/about';
-import { serviceWorkers } from './plugins/service-workers';
+import { LANGUAGES } from './app/i18n/languages.ts';
+import { about } from './plugins/about.ts';
+import { serviceWorkers } from './plugins/service-workers.ts';
 
 // The fonts of Debian 12 end at this version, and the picker mistakes a blank glyph for an emoji.
 const EMOJI_VERSION_MAX = 15.1;
@@ -57,18 +57,19 @@ export default defineConfig({
     outDir: '../../build/web',
     emptyOutDir: true,
     target: 'es2022',
+    // The first releases with light-dark(). Its substitute would ignore a nested color-scheme.
+    cssTarget: ['chrome123', 'firefox120', 'safari17.5'],
     assetsInlineLimit: 0,
     chunkSizeWarningLimit: 1000,
     reportCompressedSize: false,
-    rollupOptions: {
+    rolldownOptions: {
       input: { index: 'index.html', automation: 'app/automation.ts' },
+      // Libraries carry "use client", which matters only for rendering on a server.
+      checks: { moduleLevelDirective: false },
       preserveEntrySignatures: 'exports-only',
       output: {
-        manualChunks: catalogueChunk,
-        // Rollup names the code that both entry points use after one of them.
-        chunkFileNames: ({ name }) => `assets/${name.replace('automation', 'shared')}-[hash].js`,
+        codeSplitting: { groups: [{ name: catalogueChunk, debugName: 'catalogues' }] },
       },
-      onwarn: (warning, warn) => warning.id?.includes('/node_modules/') || warn(warning),
     },
   },
 });

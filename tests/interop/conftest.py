@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from javascript import HERE, PageServer, install_packages, needs_node_20
+from javascript import HERE, PageServer, install_packages
 from minio import Minio
 from seaweed import WEED, Seaweed
 from support.server import Node
@@ -94,5 +94,4 @@ def node_dir():
 @pytest.fixture(scope="session")
 def e2ee_dir():
     """A copy of tests/interop/e2ee with its packages installed."""
-    needs_node_20("tests/interop/e2ee")
     return install_packages(ROOT / "tests/interop/e2ee", BUILD / "interop-e2ee")

@@ -2,13 +2,10 @@
 
 import http.server
 import json
-import re
 import shutil
 import subprocess
 import threading
 from pathlib import Path
-
-import pytest
 
 HERE = Path(__file__).resolve().parent
 
@@ -59,10 +56,3 @@ def install_packages(source, directory):
                        cwd=directory, check=True, stdout=subprocess.DEVNULL, timeout=300)
         marker.write_text(lock)
     return directory
-
-
-def needs_node_20(package):
-    version = subprocess.run(["node", "--version"], capture_output=True, text=True,
-                             check=True).stdout
-    if int(re.match(r"v(\d+)", version).group(1)) < 20:
-        pytest.skip(f"{package} needs Node.js 20, found {version.strip()}")

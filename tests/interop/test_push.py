@@ -11,7 +11,6 @@ import urllib.request
 
 import pytest
 
-from javascript import needs_node_20
 from support.testenv import BUILD
 from support.waiting import until
 
@@ -175,7 +174,6 @@ def test_every_documented_error_maps_to_an_outcome(services):
 
 def test_mock_apns_works_with_node_apn(services, node_dir):
     """A widely used client must understand the mock's responses."""
-    needs_node_20("node-apn")
     reasons = ["BadDeviceToken", "Unregistered", "TooManyRequests"]
     out = subprocess.run(
         ["node", node_dir / "apn-peer.mjs", str(services.info["port"]), services.cert,
@@ -214,7 +212,6 @@ def post(url, body):
 
 def test_web_push_testing_accepts_notification(services, node_dir, tmp_path):
     """web-push-testing independently verifies the VAPID token and decrypts the payload."""
-    needs_node_20("web-push-testing")
     port = free_port()
     service = Process(tmp_path, ["node", node_dir / "node_modules/web-push-testing/src/"
                                  "bin/server.js", str(port)])

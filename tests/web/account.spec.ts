@@ -197,6 +197,10 @@ test('registration, settings, takeover with the PIN and logout', async ({
   await test.step('the theme and the language reach other tabs and survive a reload', async () => {
     await openSettings(page, 'Appearance and language');
     await checkScreen(page, 'settings-appearance');
+    const previews = await page
+      .locator('[data-scheme]')
+      .evaluateAll((all) => all.map((preview) => getComputedStyle(preview).backgroundColor));
+    expect(new Set(previews).size, 'a light and a dark preview').toBe(2);
     const waiting = await first.context.newPage();
     await waiting.goto('/');
     await expect(button(waiting, 'Use here')).toBeVisible();

@@ -67,13 +67,13 @@ function engineComponents(): Component[] {
 }
 
 function npmComponents(): Component[] {
-  const lock: Record<string, Component & { dev?: boolean; devOptional?: boolean }> = JSON.parse(
+  type Flags = { dev?: boolean; optional?: boolean; devOptional?: boolean };
+  const lock: Record<string, Component & Flags> = JSON.parse(
     read(`${WEB}/package-lock.json`),
   ).packages;
   return Object.entries(lock)
-    .filter(
-      ([path, { dev, devOptional }]) => path && !dev && !devOptional && !path.includes('@types/'),
-    )
+    .filter(([, { dev, optional, devOptional }]) => !dev && !optional && !devOptional)
+    .filter(([path]) => path && !path.includes('@types/'))
     .filter(([path]) => existsSync(`${WEB}/${path}`))
     .map(([path, { version, license }]) => ({
       name: path.split('node_modules/').at(-1)!,

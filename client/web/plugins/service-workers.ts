@@ -1,20 +1,20 @@
 // Compiles app/pwa/workers/ into the root of the build, and gives sw.js the list of files to cache.
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
-import { transformWithEsbuild, type Plugin, type Rollup } from 'vite';
+import { transformWithOxc, type Plugin, type Rolldown } from 'vite';
 
 const ESSENTIAL_ASSET = /\.wasm$|^assets\/(worker|inter-latin-wght)-/;
 
 /** Returns the files that every start needs. The others are cached as a page loads them. */
-function essentialFiles(bundle: Rollup.OutputBundle, entry: string): Set<string> {
+function essentialFiles(bundle: Rolldown.OutputBundle, entry: string): Set<string> {
   const files = new Set(Object.keys(bundle).filter((name) => ESSENTIAL_ASSET.test(name)));
-  const add = (chunk: Rollup.OutputChunk) => {
+  const add = (chunk: Rolldown.OutputChunk) => {
     if (files.has(chunk.fileName)) return;
     files.add(chunk.fileName);
     chunk.viteMetadata?.importedCss.forEach((name) => files.add(name));
-    chunk.imports.forEach((name) => add(bundle[name] as Rollup.OutputChunk));
+    chunk.imports.forEach((name) => add(bundle[name] as Rolldown.OutputChunk));
   };
-  add(bundle[entry] as Rollup.OutputChunk);
+  add(bundle[entry] as Rolldown.OutputChunk);
   return files;
 }
 
@@ -26,7 +26,7 @@ export function serviceWorkers(): Plugin {
     enforce: 'post',
     configResolved: (config) => void (root = config.root),
     async generateBundle(_, bundle) {
-      const page = String((bundle['index.html'] as Rollup.OutputAsset).source);
+      const page = String((bundle['index.html'] as Rolldown.OutputAsset).source);
       const entry = /<script[^>]* src="\.\/(.*?)"/.exec(page)![1];
       const built = Object.keys(bundle).sort();
       const copied = readdirSync(`${root}/public`).sort();
@@ -42,12 +42,13 @@ export function serviceWorkers(): Plugin {
       };
       for (const name of ['sw', 'notifications']) {
         const path = `${root}/app/pwa/workers/${name}.ts`;
-        const { code } = await transformWithEsbuild(readFileSync(path, 'utf8'), path, {
-          format: 'iife',
+        const { code } = await transformWithOxc(readFileSync(path, 'utf8'), path, {
           target: 'es2022',
-          banner: name === 'sw' ? `const BUILD = ${JSON.stringify(build)};` : '',
+          sourceType: 'script',
         });
-        this.emitFile({ type: 'asset', fileName: `${name}.js`, source: code });
+        const banner = name === 'sw' ? `const BUILD = ${JSON.stringify(build)};\n` : '';
+        const source = `${banner}(() => {\n'use strict';\n${code}})();\n`;
+        this.emitFile({ type: 'asset', fileName: `${name}.js`, source });
       }
     },
   };

@@ -57,7 +57,6 @@ export async function startTranslation(): Promise<void> {
   await i18next.use(initReactI18next).init({
     resources: {},
     fallbackLng: false,
-    showSupportNotice: false,
     // i18next would replace a placeholder inside a value, such as the name "{{targets}}".
     interpolation: { escape: (value) => value.replace(/{(?={)/g, '{\u2060') },
   });
@@ -67,7 +66,8 @@ export async function startTranslation(): Promise<void> {
 }
 
 /** Components may call this directly, because a change of language remounts the panes. */
-export const t = (key: string, values?: Record<string, unknown>): string => i18next.t(key, values);
+export const t = (key: string, values: Record<string, unknown> = {}): string =>
+  i18next.t(key, values);
 export const hasTranslation = (key: string): boolean => i18next.exists(key);
 
 /** Returns the notice that the current translation needs, if any. */
