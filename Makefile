@@ -51,7 +51,7 @@
 # MODE=release|debug|asan|tsan selects the build directory build/MODE; assertions are always
 # enabled. V=1 prints commands, and WERROR=1 makes warnings fatal. NO_MEDIA_TOOLS=1 omits
 # quipu-image and quipu-video, which need libvips and FFmpeg; sending photos then fails.
-# NO_WEB=1 omits the web app, which needs clang and Node. CORPUS, WYCHEPROOF and ISTIO_CRDS
+# NO_WEB=1 omits the web app, which needs clang and Node.js. CORPUS, WYCHEPROOF and ISTIO_CRDS
 # name optional test data (docs/internals/testing.md).
 
 MODE ?= release
@@ -60,7 +60,8 @@ Q := $(if $(V),,@)
 ifeq ($(origin CC),default)
 CC := gcc
 endif
-CLANG ?= clang
+# For WebAssembly and libFuzzer, which GCC lacks.
+CLANG ?= clang-22
 PYTHON ?= /usr/bin/python3
 PREFIX ?= /usr/local
 LIBDIR ?= $(PREFIX)/lib
@@ -106,14 +107,13 @@ TOOLS := $(foreach d,lib backup quipu-audit/reader,$(call sources,tools/$(d))) \
 WARN := -Werror=switch -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wpointer-arith -Wvla -Wformat=2 -Wconversion -Wno-sign-conversion \
 	$(if $(WERROR),-Werror)
+X86 := $(filter x86_64,$(shell uname -m))
 HARD := -fstack-protector-strong -fstack-clash-protection \
 	-ftrivial-auto-var-init=zero -fzero-call-used-regs=used-gpr \
 	-fno-strict-overflow -fno-delete-null-pointer-checks \
-	$(if $(filter x86_64,$(shell uname -m)),-fcf-protection=full)
+	$(if $(X86),-fcf-protection=full)
 # On x86, GCC clears and copies structures with `rep stos` and `rep movs`, which are slow to start.
-# Other compilers and targets reject the option that avoids them.
-TUNE := -fno-plt $(shell o=-mstringop-strategy=libcall; \
-	$(CC) $$o -E - </dev/null >/dev/null 2>&1 && echo $$o)
+TUNE := -fno-plt $(if $(X86),-mstringop-strategy=libcall)
 SANE := -fno-sanitize-recover=all -fno-omit-frame-pointer
 
 CFLAGS_release := -O2 -D_FORTIFY_SOURCE=3 $(HARD) $(TUNE)
@@ -123,16 +123,21 @@ CFLAGS_tsan    := -O1 -fsanitize=thread $(SANE)
 ifeq ($(CFLAGS_$(MODE)),)
 $(error MODE is one of release, debug, asan, tsan)
 endif
-LANGUAGE := -std=gnu11 -D_GNU_SOURCE -I. -isystem build/deps/include -MMD -MP
+LANGUAGE := -std=gnu23 -D_GNU_SOURCE -I. -isystem build/deps/include -MMD -MP
 # Line numbers are enough for stack traces, and compile faster. MODE=debug always has variables too.
 SYMBOLS := $(if $(filter asan tsan,$(MODE)),-g1,-g)
 build/release/obj/tests/%.o: SYMBOLS := -g1
 # Optimizing the code of a unit test takes longer than running it.
 build/release/obj/tests/unit/%.o: CFLAGS_release := -O0 -fstack-protector-strong \
 	-ftrivial-auto-var-init=zero -Wno-format-truncation -Wno-format-overflow
-ALL_CFLAGS = $(LANGUAGE) $(WARN) $(SYMBOLS) -fPIE $(CFLAGS_$(MODE)) $(CFLAGS)
+# Without the option, an initializer leaves padding and all but the first member of a union unset.
+ALL_CFLAGS = $(LANGUAGE) -fzero-init-padding-bits=all $(WARN) $(SYMBOLS) -fPIE $(CFLAGS_$(MODE)) \
+	$(CFLAGS)
+# A sanitizer needs its own compiler's runtime, and the loader would find the system's older one.
+LDFLAGS_asan := -Wl,-rpath,$(abspath $(dir $(shell $(CC) -print-file-name=libasan.so)))
+LDFLAGS_tsan := $(LDFLAGS_asan)
 ALL_LDFLAGS = -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
-	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS)
+	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS_$(MODE)) $(LDFLAGS)
 # The same objects go into the programs and into libquipu.so.
 PIC := -fPIC -fno-semantic-interposition
 $(B)/obj/base/%.o $(B)/obj/client/%.o: ALL_CFLAGS += $(PIC)
@@ -166,7 +171,8 @@ $(eval $(call library,tools,$(TOOLS),$(B)))
 $(eval $(call library,test,$(call sources,tests/lib),$(B)))
 
 # A change to a library relinks every test program, which lld does in less than half the time.
-TEST_LINKER := $(if $(shell command -v ld.lld),-fuse-ld=lld)
+LLD := /usr/lib/llvm-22/bin/ld.lld
+TEST_LINKER := $(if $(wildcard $(LLD)),-B$(dir $(LLD)) -fuse-ld=lld)
 $(B)/tests/% $(B)/replay/%: LINKER = $(TEST_LINKER)
 # Debug information is most of the size of a test program. MODE=debug and the sanitizers keep it,
 # and so does test_constant_time, for valgrind.
@@ -270,7 +276,7 @@ $(B)/torture-shim.so: tests/torture/shim.c | build/.setup
 # ---- Compilation; changing the flags rebuilds everything ---------------------------------
 
 $(shell mkdir -p $(B)/obj)
-FLAGS_NOW := $(CC) $(filter-out -Werror,$(ALL_CFLAGS)) $(PIC)
+FLAGS_NOW := $(CC) $(shell $(CC) -dumpversion) $(filter-out -Werror,$(ALL_CFLAGS)) $(PIC)
 ifneq ($(FLAGS_NOW),$(shell cat $(B)/obj/flags 2>/dev/null))
 $(shell printf '%s\n' '$(FLAGS_NOW)' > $(B)/obj/flags)
 endif
@@ -293,7 +299,7 @@ setup: build/.setup
 deps: build/deps/.done
 build/.setup: tools/dev/setup tools/dev/packages
 	@mkdir -p build
-	$(Q)tools/dev/setup build test
+	$(Q)CC='$(lastword $(CC))' tools/dev/setup build test
 	@touch $@
 build/.setup-media: tools/dev/packages | build/.setup
 	$(Q)tools/dev/setup media-tools

@@ -14,7 +14,7 @@ void assert_set_reporter(void (*report)(const char *message))
 	reporter = report;
 }
 
-void assert_fail(const char *expr, const char *file, int line, const char *func)
+[[noreturn]] void assert_fail(const char *expr, const char *file, int line, const char *func)
 {
 	char message[1024];
 

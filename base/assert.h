@@ -7,8 +7,8 @@
 #ifndef QUIPU_BASE_ASSERT_H
 #define QUIPU_BASE_ASSERT_H
 
-void assert_fail(const char *expr, const char *file, int line, const char *func)
-	__attribute__((noreturn, cold));
+[[noreturn, gnu::cold]] void assert_fail(const char *expr, const char *file, int line,
+					 const char *func);
 
 /* Passes the message of a failed assertion to `report` instead of writing it to stderr. NULL
  * restores the default. `report` must not allocate memory. */

@@ -2,11 +2,10 @@
 #ifndef QUIPU_BASE_BYTES_H
 #define QUIPU_BASE_BYTES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "only little-endian hosts are supported");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "only little-endian hosts are supported");
 
 /* Marks a struct whose memory is a stored format. It has no implicit padding, and a pointer to it
  * may be set to any byte of a buffer. It must consist of integers only. */

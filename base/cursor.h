@@ -8,7 +8,6 @@
 
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct cursor {
@@ -47,10 +46,10 @@ static inline void cursor_copy(struct cursor *c, void *out, size_t n)
 {
 	const uint8_t *p = cursor_bytes(c, n);
 
-	if (p)
-		memcpy(out, p, n);
-	else
+	if (c->bad)
 		memset(out, 0, n);
+	else if (n)
+		memcpy(out, p, n);
 }
 static inline uint8_t cursor_u8(struct cursor *c)
 {

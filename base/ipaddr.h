@@ -8,7 +8,6 @@
 #include "base/err.h"
 
 #include <netinet/in.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CIDR_LIST_MAX 64

@@ -4,7 +4,6 @@
 
 #include "base/assert.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct list {

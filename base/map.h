@@ -4,7 +4,6 @@
 #ifndef QUIPU_BASE_MAP_H
 #define QUIPU_BASE_MAP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

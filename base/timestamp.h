@@ -2,7 +2,6 @@
 #ifndef QUIPU_BASE_TIMESTAMP_H
 #define QUIPU_BASE_TIMESTAMP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define TIMESTAMP_SIZE 32

@@ -3,7 +3,6 @@
 #ifndef QUIPU_CONSENSUS_NODE_DRAIN_H
 #define QUIPU_CONSENSUS_NODE_DRAIN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

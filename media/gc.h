@@ -13,7 +13,6 @@
 #ifndef QUIPU_MEDIA_GC_H
 #define QUIPU_MEDIA_GC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define MEDIA_GC_SUSPECTS_MAX 65536 /* orphans recorded per scan; others wait for a later scan */

@@ -292,8 +292,8 @@ static const struct push_moved_page *handled_page(const struct push_task *pt)
 										  NULL;
 }
 
-_Static_assert(PUSH_PROGRESS_BYTES + 128 + PUSH_REASON_MAX < CMD_MAX,
-	       "a command must have room for the report that exceeds its size limit");
+static_assert(PUSH_PROGRESS_BYTES + 128 + PUSH_REASON_MAX < CMD_MAX,
+	      "a command must have room for the report that exceeds its size limit");
 
 static void report_handled(struct buf *body, const struct push_moved_page *page)
 {

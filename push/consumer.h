@@ -18,7 +18,6 @@
 #include "consensus/node_info.h"
 #include "push/provider/push.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PUSH_TARGETS_MAX 65536	     /* in memory per shard; further work waits in the log */

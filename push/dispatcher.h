@@ -3,8 +3,6 @@
 #ifndef QUIPU_PUSH_DISPATCHER_H
 #define QUIPU_PUSH_DISPATCHER_H
 
-#include <stdbool.h>
-
 struct conf;
 struct node;
 struct push;

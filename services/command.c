@@ -11,7 +11,7 @@
 #include "services/service.h"
 
 /* The registries of this directory repeat the numbers that the consensus layer reserves. */
-#define ASSERT_SAME(a, b) _Static_assert((int)(a) == (int)(b), #a " must equal " #b)
+#define ASSERT_SAME(a, b) static_assert((int)(a) == (int)(b), #a " must equal " #b)
 ASSERT_SAME(ST_OK, FSM_OK);
 ASSERT_SAME(ST_SETTLED, FSM_OBSOLETE);
 ASSERT_SAME(ST_EXISTS, FSM_EXISTS);

@@ -8,7 +8,6 @@
 
 #include "consensus/fsm/cmd.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define BODY_MAX (60u << 10)	   /* bytes of a message body */

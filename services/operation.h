@@ -57,11 +57,10 @@ struct op_context {
  * `req` is within its declared ranges, and `res` starts as zeros. The handler returns an enum
  * status, or a store error in ctx->err, which stops the replica. The response is sent with any
  * status, and may point into the row that the handler accessed last. */
-#define OP_HANDLER(name)                                                             \
-	int name##_handler(struct fsm *m,                                            \
-			   const struct name##_request *req __attribute__((unused)), \
-			   struct name##_response *res __attribute__((unused)),      \
-			   struct op_context *ctx __attribute__((unused)))
+#define OP_HANDLER(name)                                                                     \
+	int name##_handler(struct fsm *m, const struct name##_request *req [[maybe_unused]], \
+			   struct name##_response *res [[maybe_unused]],                     \
+			   struct op_context *ctx [[maybe_unused]])
 
 struct op_target {
 	uint64_t key;		     /* 0 for SHARD */

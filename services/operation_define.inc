@@ -7,7 +7,7 @@
 #define SHARD KEY(0)
 
 #define OPERATION(number, name, level, target, roles, flags, is_query) \
-	_Static_assert(sizeof(struct name##_request) <= sizeof(union schema_storage) && \
+	static_assert(sizeof(struct name##_request) <= sizeof(union schema_storage) && \
 		       sizeof(struct name##_response) <= sizeof(union schema_storage), \
 		       #name " is too large"); \
 	static struct op_target name##_target(const void *untyped) \

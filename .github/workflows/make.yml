@@ -32,7 +32,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-        if: inputs.arguments == 'test-deploy'
+      - run: tools/dev/toolchain /opt/toolchain && echo /opt/toolchain/bin >>"$GITHUB_PATH"
       - run: make $ARGUMENTS
         env:
           ARGUMENTS: ${{ inputs.arguments }}

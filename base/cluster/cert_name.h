@@ -5,8 +5,6 @@
 #ifndef QUIPU_BASE_CLUSTER_CERT_NAME_H
 #define QUIPU_BASE_CLUSTER_CERT_NAME_H
 
-#include <stdbool.h>
-
 #define CERT_NAME_MAX 64 /* characters in a common name (RFC 5280, ub-common-name) */
 
 enum cert_kind { CERT_NODE, CERT_WORKER, CERT_ADMIN, CERT_VIEWER };

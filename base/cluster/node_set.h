@@ -5,7 +5,6 @@
 #include "base/assert.h"
 #include "base/cluster/limits.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

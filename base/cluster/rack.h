@@ -2,7 +2,6 @@
 #ifndef QUIPU_BASE_CLUSTER_RACK_H
 #define QUIPU_BASE_CLUSTER_RACK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define RACK_NAME_MAX 63 /* the limit of a label's value in Kubernetes */

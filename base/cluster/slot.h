@@ -7,7 +7,6 @@
 
 #include "base/crypto/hash.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SLOT_COUNT 16384

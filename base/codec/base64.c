@@ -13,7 +13,7 @@ static const uint8_t decode_table[] = {
 	XX, XX, 63, XX, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, /* ]^_`a */
 	38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51,
 };
-_Static_assert(sizeof decode_table == 'z' - '-' + 1, "the table needs one entry per character");
+static_assert(sizeof decode_table == 'z' - '-' + 1, "the table needs one entry per character");
 
 static uint32_t decode_char(char ch)
 {

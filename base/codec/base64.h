@@ -5,8 +5,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 /* Appends n bytes as unpadded base64url. */
 void base64url_put(struct buf *out, const void *p, size_t n);
 

@@ -4,8 +4,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 /* Writes 2 * n digits and a terminating NUL to `out`. Returns `out`. */
 char *hex_encode(char *out, const void *p, size_t n);
 

@@ -16,8 +16,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 #define JSON_WRITER_DEPTH_MAX 32
 
 /* For a document that is not an object, initialize only `out`, and write one value. */

@@ -28,7 +28,7 @@
 		static const struct schema_field fields[] = { __VA_ARGS__ }; \
 		enum { COUNT = sizeof fields / sizeof(struct schema_field) }; \
 		static const struct schema schema = { #type, sizeof(self), fields, COUNT }; \
-		_Static_assert(COUNT <= SCHEMA_FIELDS_MAX, #type " has too many fields"); \
+		static_assert(COUNT <= SCHEMA_FIELDS_MAX, #type " has too many fields"); \
 		return &schema; \
 	}
 

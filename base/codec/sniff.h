@@ -5,7 +5,6 @@
 #ifndef QUIPU_BASE_CODEC_SNIFF_H
 #define QUIPU_BASE_CODEC_SNIFF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Returns the media type as a static string, or "application/octet-stream" if it is unknown. */

@@ -2,7 +2,6 @@
 #ifndef QUIPU_BASE_CODEC_UTF8_H
 #define QUIPU_BASE_CODEC_UTF8_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

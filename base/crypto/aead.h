@@ -3,7 +3,6 @@
 #ifndef QUIPU_BASE_CRYPTO_AEAD_H
 #define QUIPU_BASE_CRYPTO_AEAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,10 +6,10 @@
 #include <sodium.h>
 #include <string.h>
 
-_Static_assert(OPRF_KEY == crypto_core_ristretto255_SCALARBYTES &&
-		       OPRF_ELEMENT == crypto_core_ristretto255_BYTES &&
-		       OPRF_OUTPUT == crypto_hash_sha512_BYTES,
-	       "the OPRF sizes must match libsodium");
+static_assert(OPRF_KEY == crypto_core_ristretto255_SCALARBYTES &&
+		      OPRF_ELEMENT == crypto_core_ristretto255_BYTES &&
+		      OPRF_OUTPUT == crypto_hash_sha512_BYTES,
+	      "the OPRF sizes must match libsodium");
 
 /* The contextString of RFC 9497, section 3.1. The byte 1 selects the verifiable mode. */
 #define CONTEXT "OPRFV1-\1-ristretto255-SHA512"

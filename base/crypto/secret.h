@@ -7,7 +7,6 @@
 #include "base/err.h"
 #include "base/rand.h"
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #define SECRET_FILE_MAX 16384

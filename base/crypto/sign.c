@@ -6,10 +6,10 @@
 #include <sodium.h>
 #include <string.h>
 
-_Static_assert(crypto_sign_PUBLICKEYBYTES == SIGN_PUBLIC_LEN &&
-		       crypto_sign_SEEDBYTES == SIGN_SEED_LEN && crypto_sign_BYTES == SIGN_LEN &&
-		       crypto_sign_SECRETKEYBYTES == SIGN_SEED_LEN + SIGN_PUBLIC_LEN,
-	       "the Ed25519 sizes must match libsodium");
+static_assert(crypto_sign_PUBLICKEYBYTES == SIGN_PUBLIC_LEN &&
+		      crypto_sign_SEEDBYTES == SIGN_SEED_LEN && crypto_sign_BYTES == SIGN_LEN &&
+		      crypto_sign_SECRETKEYBYTES == SIGN_SEED_LEN + SIGN_PUBLIC_LEN,
+	      "the Ed25519 sizes must match libsodium");
 
 void sign_key_from_seed(struct sign_key *k, const uint8_t seed[SIGN_SEED_LEN])
 {

@@ -13,8 +13,6 @@
 #include "base/buf.h"
 #include "base/rand.h"
 
-#include <stdbool.h>
-
 #define SIGN_PUBLIC_LEN 32
 #define SIGN_SEED_LEN 32
 #define SIGN_LEN 64

@@ -8,8 +8,6 @@
 
 #include "base/crypto/hash.h"
 
-#include <stdbool.h>
-
 #define TLOG_SIZE_MAX (1ull << 62)
 #define TLOG_PROOF_MAX 64 /* Maximum number of hashes in a proof. */
 #define TLOG_RANGE_PROOF_MAX (2 * TLOG_PROOF_MAX)

@@ -12,7 +12,6 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define TLS_RECORD_MAX 16384 /* Maximum plaintext bytes in a record. */

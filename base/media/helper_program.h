@@ -8,8 +8,6 @@
 
 #include "base/os/child.h"
 
-#include <stdbool.h>
-
 enum helper_status {
 	HELPER_DONE,
 	HELPER_MALFORMED, /* The input cannot be parsed. */

@@ -6,8 +6,6 @@
 
 #include "base/os/child.h"
 
-#include <stdbool.h>
-
 #define IMAGE_OUTPUT_MAX (128u << 20)
 #define IMAGE_TIMEOUT_MS 120000 /* wall time; the helper also limits itself to 20 s of CPU */
 #define IMAGE_CONCURRENCY 2	/* suggested concurrency for child_pool_open() */

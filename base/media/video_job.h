@@ -6,8 +6,6 @@
 
 #include "base/os/child.h"
 
-#include <stdbool.h>
-
 #define VIDEO_FRAME_MAX (4u << 20)     /* bytes; enough for a PNG of 640 by 640 pixels */
 #define VIDEO_PREVIEW_TIMEOUT_MS 60000 /* the child also limits itself to 20 s of CPU time */
 /* The message of the ERR_INVALID that reports a valid file with, at most, sound. */

@@ -5,7 +5,6 @@
 
 #include "base/err.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define ADDR_HOST_MAX 256 /* Including the terminating NUL. */

@@ -4,7 +4,6 @@
 #define QUIPU_BASE_OS_CURL_ENV_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 
 #define URL_HOST_MAX 256 /* bytes, including the NUL */
 

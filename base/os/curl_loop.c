@@ -4,7 +4,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 
 struct curl_loop {

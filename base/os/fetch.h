@@ -24,7 +24,6 @@
 #include "base/err.h"
 #include "base/list.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/socket.h>
 

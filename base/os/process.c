@@ -43,7 +43,7 @@ static void trim_environment(void)
 	}
 }
 
-static _Noreturn void supervise(pid_t child, const sigset_t *signals)
+[[noreturn]] static void supervise(pid_t child, const sigset_t *signals)
 {
 	siginfo_t info;
 	int status;

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-_Static_assert(sizeof(struct keylog_entry) == KEYLOG_ENTRY_LEN, "an entry has no padding");
+static_assert(sizeof(struct keylog_entry) == KEYLOG_ENTRY_LEN, "an entry has no padding");
 
 /* ---- Labels ------------------------------------------------------------------------------ */
 

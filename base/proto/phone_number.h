@@ -3,7 +3,6 @@
 #ifndef QUIPU_BASE_PROTO_PHONE_NUMBER_H
 #define QUIPU_BASE_PROTO_PHONE_NUMBER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PHONE_E164_SIZE 17  /* buffer for a plus sign and 15 digits */

@@ -15,7 +15,6 @@
 #include "base/codec/json_writer.h"
 #include "base/err.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define WIRE_U_MAX ((1ull << 53) - 1) /* The largest integer that is exact in JavaScript. */

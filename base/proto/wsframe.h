@@ -12,8 +12,6 @@
 #include "base/buf.h"
 #include "base/codec/utf8.h"
 
-#include <stdbool.h>
-
 enum ws_op { WS_CONT = 0, WS_TEXT = 1, WS_BINARY = 2, WS_CLOSE = 8, WS_PING = 9, WS_PONG = 10 };
 #define WS_HEADER_MAX 14
 #define WS_CONTROL_MAX 125

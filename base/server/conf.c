@@ -8,6 +8,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <ini.h>
+#include <stdckdint.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -120,8 +121,7 @@ static int parse_number(const struct setting *setting, const char *text, uint64_
 	if (!isdigit((unsigned char)*p))
 		return err_set(e, ERR_CONFIG, "\"%s\" is not a number", text);
 	for (; isdigit((unsigned char)*p); p++)
-		if (__builtin_mul_overflow(v, 10, &v) ||
-		    __builtin_add_overflow(v, (uint64_t)(*p - '0'), &v))
+		if (ckd_mul(&v, v, 10) || ckd_add(&v, v, *p - '0'))
 			return err_set(e, ERR_CONFIG, "%s is too large", text);
 	while (*p == ' ')
 		p++;
@@ -139,7 +139,7 @@ static int parse_number(const struct setting *setting, const char *text, uint64_
 							"a plain number");
 		factor = unit_names[i].factor;
 	}
-	if (__builtin_mul_overflow(v, factor, &v))
+	if (ckd_mul(&v, v, factor))
 		return err_set(e, ERR_CONFIG, "%s is too large", text);
 	if (setting->type == T_SECONDS) {
 		if (v % 1000)

@@ -12,7 +12,6 @@
 #include "base/err.h"
 #include "base/server/logf.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

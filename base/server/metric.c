@@ -65,7 +65,7 @@ struct thread_metrics {
 
 static struct metric_series *all_series[METRIC_END]; /* lists that only grow */
 static struct thread_metrics *all_threads;
-static _Thread_local struct thread_metrics *this_thread;
+static thread_local struct thread_metrics *this_thread;
 
 static struct thread_metrics *first_thread(void)
 {

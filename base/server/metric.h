@@ -9,7 +9,6 @@
 #include "base/buf.h"
 #include "base/server/hist.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 
 enum metric {

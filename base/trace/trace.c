@@ -27,7 +27,7 @@ static struct {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
 /* Each event loop samples by itself, so that a request that is not sampled takes no lock. */
-static _Thread_local struct {
+static thread_local struct {
 	/* IDs are not secrets, so a fast generator suffices. Being separate, it also leaves the
 	 * random numbers of all other code unchanged. */
 	struct rand rand;

@@ -13,8 +13,6 @@
 
 #include "base/clock.h"
 
-#include <stdbool.h>
-
 #define TRACE_QUEUE_MAX 16384 /* finished spans; further ones are dropped and counted */
 
 enum span_type {

@@ -7,7 +7,7 @@
 
 #define ACTION "cannot look up phone numbers"
 
-_Static_assert(QUIPU_FIND_MAX <= OPRF_BATCH_MAX, "one request must evaluate all numbers");
+static_assert(QUIPU_FIND_MAX <= OPRF_BATCH_MAX, "one request must evaluate all numbers");
 
 struct find_op {
 	struct search_op base;

@@ -9,9 +9,9 @@
 #define LIFETIME_US 300000000	  /* of a link request, from its last message */
 #define RETRY_MS 2000
 
-_Static_assert(LINKING_NAME_MAX == QUIPU_NAME_MAX &&
-		       sizeof((struct quipu_link){ 0 }.account_name) == QUIPU_NAME_MAX + 1,
-	       "the API and the format must have the same limit");
+static_assert(LINKING_NAME_MAX == QUIPU_NAME_MAX &&
+		      sizeof((struct quipu_link){ 0 }.account_name) == QUIPU_NAME_MAX + 1,
+	      "the API and the format must have the same limit");
 
 void link_relay_path(const struct link_op *op, const char *separator, const char *name,
 		     char path[LINK_PATH_SIZE])

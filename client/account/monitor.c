@@ -165,8 +165,8 @@ static void compare_devices(struct devlist *list, struct bytes successor,
 {
 	struct devlist next;
 
-	_Static_assert(sizeof entry->added / sizeof *entry->added > DEVLIST_DEVICES_MAX,
-		       "all devices and the final 0 must fit");
+	static_assert(sizeof entry->added / sizeof *entry->added > DEVLIST_DEVICES_MAX,
+		      "all devices and the final 0 must fit");
 	if (!successor.len || devlist_decode(&next, successor.data, successor.len, NULL))
 		next = (struct devlist){ 0 };
 	subtract_devices(&next, list, entry->added);

@@ -2,7 +2,7 @@
 #include "base/proto/phone_number.h"
 #include "client/runtime/runtime.h"
 
-_Static_assert(QUIPU_NUMBER_SIZE == PHONE_E164_SIZE, "both hold a number in E.164 format");
+static_assert(QUIPU_NUMBER_SIZE == PHONE_E164_SIZE, "both hold a number in E.164 format");
 
 static int normalize(const char *number, const char *home, char e164[QUIPU_NUMBER_SIZE],
 		     struct quipu_error *error)

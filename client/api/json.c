@@ -20,18 +20,18 @@
 #define VALUE(constant, name) \
 	case constant:        \
 		return name;
-#define X(type, c_enum, values)                                                \
-	const char *json_name_of_##type(enum c_enum v)                         \
-	{                                                                      \
-		switch (v) {                                                   \
-			values                                                 \
-		}                                                              \
-		return "unknown";                                              \
-	}                                                                      \
-	/* Some enums occur only in parameters. */                             \
-	__attribute__((unused)) static json_t *json_from_##type(enum c_enum v) \
-	{                                                                      \
-		return json_string(json_name_of_##type(v));                    \
+#define X(type, c_enum, values)                                         \
+	const char *json_name_of_##type(enum c_enum v)                  \
+	{                                                               \
+		switch (v) {                                            \
+			values                                          \
+		}                                                       \
+		return "unknown";                                       \
+	}                                                               \
+	/* Some enums occur only in parameters. */                      \
+	[[maybe_unused]] static json_t *json_from_##type(enum c_enum v) \
+	{                                                               \
+		return json_string(json_name_of_##type(v));             \
 	}
 #include "client/api/json_enums.tbl"
 

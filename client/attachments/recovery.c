@@ -578,7 +578,7 @@ static void poll_resends(struct quipu *q)
 	bool idle = list_empty(active);
 	sqlite3_stmt *s;
 
-	_Static_assert(RESENDS_ACTIVE_MAX == 2, "the query excludes one account");
+	static_assert(RESENDS_ACTIVE_MAX == 2, "the query excludes one account");
 	if (!idle && active->next != active->prev)
 		return;
 	if (db_scalar(q->db, "SELECT 1" OF_EXPIRED, "i", runtime_steady_ms(q)))

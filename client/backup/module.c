@@ -21,7 +21,7 @@
 #define RETRY_MIN_MS 2000
 #define RETRY_MAX_MS 3600000
 
-_Static_assert(QUIPU_RECOVERY_KEY_SIZE == RECOVERY_KEY_TEXT_SIZE, "both hold a recovery key");
+static_assert(QUIPU_RECOVERY_KEY_SIZE == RECOVERY_KEY_TEXT_SIZE, "both hold a recovery key");
 
 struct backup {
 	struct backup_run *run;	    /* until it is released */

@@ -17,9 +17,9 @@
 #define SIGNAL_TTL_S 120 /* the maximum of CLASS_CALL */
 #define LOST_CALL_SIZE 33
 
-_Static_assert(QUIPU_CALL_DATA_MAX == CONTENT_TEXT_MAX &&
-		       (int)QUIPU_OUTCOME_ANSWERED == (int)CONTENT_OUTCOME_MAX,
-	       "the limits of the API are those of the content format");
+static_assert(QUIPU_CALL_DATA_MAX == CONTENT_TEXT_MAX &&
+		      (int)QUIPU_OUTCOME_ANSWERED == (int)CONTENT_OUTCOME_MAX,
+	      "the limits of the API are those of the content format");
 
 struct calls {
 	struct call_machine machine; /* must be first */

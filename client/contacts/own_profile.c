@@ -16,8 +16,8 @@
 
 #define FUTURE_MAX_S 3600 /* by which a genuine version can be ahead of the clock */
 
-_Static_assert(QUIPU_NAME_MAX == PROFILE_NAME_LEN_MAX && QUIPU_PICTURE_MAX == CONTENT_PICTURE_MAX,
-	       "the API and the format must have the same limits");
+static_assert(QUIPU_NAME_MAX == PROFILE_NAME_LEN_MAX && QUIPU_PICTURE_MAX == CONTENT_PICTURE_MAX,
+	      "the API and the format must have the same limits");
 
 struct own_profile {
 	bool running;		/* a background operation is in progress */

@@ -167,8 +167,8 @@ void attachment_derive_keys(struct attachment_keys *k, const uint8_t key[PRIM_KE
 static void build_nonce(uint8_t nonce[PRIM_AEAD_NONCE], const struct attachment_keys *k,
 			uint32_t chunk, bool last)
 {
-	_Static_assert(sizeof k->prefix + 4 + 1 == PRIM_AEAD_NONCE,
-		       "prefix, index and flag must fill the nonce");
+	static_assert(sizeof k->prefix + 4 + 1 == PRIM_AEAD_NONCE,
+		      "prefix, index and flag must fill the nonce");
 	memcpy(nonce, k->prefix, sizeof k->prefix);
 	put_be32(nonce + sizeof k->prefix, chunk);
 	nonce[PRIM_AEAD_NONCE - 1] = last;

@@ -6,9 +6,9 @@
 
 enum { CHECKED_LEN = RECOVERY_KEY_LEN + 2, KEY_CHARACTERS = CHECKED_LEN * 8 / 5, GROUP = 5 };
 
-_Static_assert(LINKING_KEY_LOG_MAX + 1024 <= BACKUP_ROOT_MAX, "a padded root must fit");
-_Static_assert(BACKUP_CHUNKS_MAX * sizeof(struct backup_ref) + 4096 <= BLOB_MAX,
-	       "a manifest must fit in a blob");
+static_assert(LINKING_KEY_LOG_MAX + 1024 <= BACKUP_ROOT_MAX, "a padded root must fit");
+static_assert(BACKUP_CHUNKS_MAX * sizeof(struct backup_ref) + 4096 <= BLOB_MAX,
+	      "a manifest must fit in a blob");
 
 static const char alphabet[] = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 

@@ -12,7 +12,7 @@
 #define TRANSMISSION_ONLY (F(HEAD) | F(PROFILE) | F(NUMBER))
 #define PHONE_MAX 999999999999999ull /* E.164 allows 15 digits */
 
-_Static_assert(CONTENT_KINDS <= 64 && CONTENT_FIELDS <= 64, "kinds and fields are bits of a mask");
+static_assert(CONTENT_KINDS <= 64 && CONTENT_FIELDS <= 64, "kinds and fields are bits of a mask");
 
 static const struct rule {
 	const char *name;

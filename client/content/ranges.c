@@ -8,9 +8,9 @@
 
 #define STYLES (QUIPU_STYLE_CODE + 1)
 
-_Static_assert(QUIPU_RANGES_MAX *CONTENT_RANGE_LEN == CONTENT_RANGES_LEN_MAX &&
-		       CONTENT_TEXT_MAX <= UINT16_MAX,
-	       "the content format can hold all ranges of the API");
+static_assert(QUIPU_RANGES_MAX * CONTENT_RANGE_LEN == CONTENT_RANGES_LEN_MAX &&
+		      CONTENT_TEXT_MAX <= UINT16_MAX,
+	      "the content format can hold all ranges of the API");
 
 static bool is_boundary(struct bytes text, size_t at)
 {

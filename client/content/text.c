@@ -90,7 +90,7 @@ static inline uint32_t lookup(int32_t c)
 /* Appends the folded segment that starts at p, and returns its end. */
 static const uint8_t *fold_segment(struct buf *out, const uint8_t *p, const uint8_t *end)
 {
-	static _Thread_local int32_t folded[SEGMENT_MAX * EXPANSION_MAX + 1];
+	static thread_local int32_t folded[SEGMENT_MAX * EXPANSION_MAX + 1];
 	const uint8_t *next = p;
 	utf8proc_ssize_t n;
 

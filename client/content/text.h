@@ -6,8 +6,6 @@
 #include "base/err.h"
 #include "client/e2ee/fields.h"
 
-#include <stdbool.h>
-
 /* Replaces the content of `out` with the form of `text` in which it is compared: NFKC_Casefold
  * (Unicode Standard Annex #44). Invalid bytes become U+FFFD. The result is NUL-terminated, which
  * out->len excludes. */

@@ -44,7 +44,6 @@
 #include "client/delivery/cipher.h"
 #include "client/store/store.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define DELIVERY_BACKLOG (4 * SEND_WINDOW)     /* messages that keep one destination busy */

@@ -16,7 +16,7 @@
 #include "base/proto/wire.h"
 #include "client/delivery/engine.h"
 
-_Static_assert(DELIVERY_RETRY_MIN_MS < DELIVERY_RETRY_MAX_MS, "invalid backoff range");
+static_assert(DELIVERY_RETRY_MIN_MS < DELIVERY_RETRY_MAX_MS, "invalid backoff range");
 
 /* Times are monotonic. */
 struct delivery_engine {

@@ -22,9 +22,9 @@
 #define BYTES_PER_SEND (14u << 10) /* the share of the bytes in flight for each send */
 #define TTL_DEFAULT_S (30 * 86400)
 
-_Static_assert(SEND_IN_FLIGHT_MAX *BYTES_PER_SEND + CLIENT_BODY_MAX + 2 * CLIENT_KEYS_MAX <=
-		       1u << 20,
-	       "the gateway allows 1 MiB in flight");
+static_assert(SEND_IN_FLIGHT_MAX * BYTES_PER_SEND + CLIENT_BODY_MAX + 2 * CLIENT_KEYS_MAX <=
+		      1u << 20,
+	      "the gateway allows 1 MiB in flight");
 
 /* ---- scheduling -------------------------------------------------------------------------- */
 

@@ -7,7 +7,6 @@
 #include "base/err.h"
 #include "base/rand.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define UPGRADE_HEADER_MAX (64u << 10) /* including any interim responses */

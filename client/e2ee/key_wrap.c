@@ -5,7 +5,7 @@
 #include <sodium.h>
 
 enum { VERSION = 1, SALT_LEN = 16 };
-_Static_assert(SALT_LEN == crypto_pwhash_SALTBYTES, "salt size must match libsodium");
+static_assert(SALT_LEN == crypto_pwhash_SALTBYTES, "salt size must match libsodium");
 
 const struct key_wrap_cost key_wrap_moderate = { crypto_pwhash_OPSLIMIT_MODERATE,
 						 crypto_pwhash_MEMLIMIT_MODERATE / 1024 };

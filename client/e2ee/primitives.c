@@ -7,7 +7,7 @@
 #include <sodium.h>
 
 #define ASSERT_SIZE(actual, expected) \
-	_Static_assert((actual) == (expected), "size must match libsodium")
+	static_assert((actual) == (expected), "size must match libsodium")
 ASSERT_SIZE(PRIM_KEY, crypto_scalarmult_BYTES);
 ASSERT_SIZE(PRIM_KEY, crypto_sign_PUBLICKEYBYTES);
 ASSERT_SIZE(2 * PRIM_KEY, crypto_sign_SECRETKEYBYTES);
@@ -96,8 +96,8 @@ void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY], const struct h
 	sodium_memzero(full, sizeof full);
 }
 
-_Static_assert(sizeof(struct prim_sha256) == sizeof(crypto_hash_sha256_state),
-	       "size must match libsodium");
+static_assert(sizeof(struct prim_sha256) == sizeof(crypto_hash_sha256_state),
+	      "size must match libsodium");
 
 void prim_sha256_init(struct prim_sha256 *h)
 {

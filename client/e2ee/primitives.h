@@ -13,8 +13,6 @@
 #include "base/crypto/hash.h"
 #include "base/rand.h"
 
-#include <stdbool.h>
-
 enum {
 	PRIM_KEY = 32, /* of X25519, Ed25519 (public), AES-256, XChaCha20-Poly1305 */
 	PRIM_HMAC = 32,
@@ -65,7 +63,7 @@ void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY], const struct h
 
 /* Incremental SHA-256. base/crypto/hash.h has the one-shot form. */
 struct prim_sha256 {
-	_Alignas(8) uint8_t state[104]; /* a crypto_hash_sha256_state */
+	alignas(8) uint8_t state[104]; /* a crypto_hash_sha256_state */
 };
 void prim_sha256_init(struct prim_sha256 *h);
 void prim_sha256_update(struct prim_sha256 *h, const void *p, size_t n);

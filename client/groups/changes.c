@@ -16,9 +16,9 @@
 #define INVITATIONS_MAX 256    /* the server's limit */
 #define NEW_GROUP (1ull << 63) /* stands for an ID that is yet to be derived */
 
-_Static_assert((int)QUIPU_ROLE_ADMIN == GROUP_ROLE_ADMIN && (int)QUIPU_RULE_JOIN == GROUPRULES_JOIN,
-	       "the API uses the values of the group change format");
-_Static_assert(QUIPU_DESCRIPTION_MAX == CONTENT_DESCRIPTION_MAX, "both limit a description");
+static_assert((int)QUIPU_ROLE_ADMIN == GROUP_ROLE_ADMIN && (int)QUIPU_RULE_JOIN == GROUPRULES_JOIN,
+	      "the API uses the values of the group change format");
+static_assert(QUIPU_DESCRIPTION_MAX == CONTENT_DESCRIPTION_MAX, "both limit a description");
 
 /* ---- Reading ----------------------------------------------------------------------------- */
 

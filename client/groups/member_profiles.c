@@ -33,7 +33,7 @@
 #define FETCH_US 250000
 #define FETCH_PAUSE_MS 10000
 
-_Static_assert((int)GROUP_PROFILE_KEY_LEN == PROFILE_KEY_LEN, "an entry holds a profile key");
+static_assert((int)GROUP_PROFILE_KEY_LEN == PROFILE_KEY_LEN, "an entry holds a profile key");
 
 struct member_profiles {
 	bool running;

@@ -9,7 +9,7 @@
 
 #include <inttypes.h>
 
-_Static_assert(2 * (size_t)CRDT_MAX <= ARCHIVE_RAW_MAX, "the account state must fit in a block");
+static_assert(2 * (size_t)CRDT_MAX <= ARCHIVE_RAW_MAX, "the account state must fit in a block");
 
 /* Converts the error of a stream or of the host's file. */
 static int fail(struct quipu_error *error, const char *action, const char *name, struct err *e)

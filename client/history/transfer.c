@@ -47,7 +47,7 @@ enum {
 	RETRY_MIN_MS = 5000,
 	RETRY_MAX_MS = 3600000,
 };
-_Static_assert(TIMELINE_RECORD_MAX <= 2 * SPLIT_AT, "a record must fit in two chunks");
+static_assert(TIMELINE_RECORD_MAX <= 2 * SPLIT_AT, "a record must fit in two chunks");
 
 /* The ID of a sender's DB_VALUE_HISTORY_TRANSFER is the other device's number. That of a receiver
  * has this bit too. */

@@ -6,8 +6,6 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#include <stdbool.h>
-
 #define CLIENT_RESPONSE_HEADER_MAX (256u << 10)
 #define CLIENT_RESPONSE_BODY_MAX (3u << 19) /* fits the 1 MiB state snapshot in base64url */
 /* The server may issue another challenge after a lost response or a concurrent signed request. */

@@ -14,7 +14,7 @@
 #define CALL_MODULES(q, hook, ...)                                                      \
 	for (const struct runtime_module *const *m_ = (q)->runtime->modules; *m_; m_++) \
 		if ((*m_)->hook)                                                        \
-	(*m_)->hook(q, ##__VA_ARGS__)
+	(*m_)->hook(q __VA_OPT__(, ) __VA_ARGS__)
 
 struct runtime {
 	/* From struct runtime_config. */

@@ -11,7 +11,7 @@
 #include <string.h>
 
 enum { CHUNK_SIZE = 256 << 10, CHUNKS_MAX = 4 }; /* a row holds 512 KiB */
-_Static_assert(CRDT_MAX <= CHUNK_SIZE * CHUNKS_MAX, "the largest document must fit in its rows");
+static_assert(CRDT_MAX <= CHUNK_SIZE * CHUNKS_MAX, "the largest document must fit in its rows");
 
 #define NOTICES_MAX 32 /* per run; the daily synchronization covers the rest */
 

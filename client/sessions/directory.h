@@ -11,7 +11,6 @@
 #include "base/proto/devlist.h"
 #include "base/err.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Encode the bodies of PUT /v1/devices/list and PUT /v1/keys. */

@@ -9,8 +9,8 @@
 
 enum { STATE_KEY_ROW, WRAPPING_KEY_ROW, REPLACED_EPOCH_ROW }; /* IDs in KEYSTORE_STATE_KEY */
 
-_Static_assert(DEVLIST_STATE_KEY_LEN == PRIM_AEAD_NONCE + PRIM_KEY + PRIM_AEAD_TAG,
-	       "a device list must have room for the encrypted key");
+static_assert(DEVLIST_STATE_KEY_LEN == PRIM_AEAD_NONCE + PRIM_KEY + PRIM_AEAD_TAG,
+	      "a device list must have room for the encrypted key");
 
 static bool load_key(const struct session_manager *m, uint64_t row, uint8_t key[PRIM_KEY])
 {

@@ -27,7 +27,7 @@
 #define SHARE_MARKERS_MAX 1024 /* per update of the account state */
 #define REACTION_SCAN_MAX 32   /* control messages that are searched for the latest reaction */
 
-_Static_assert(QUIPU_LABEL_MAX + 8 <= CRDT_KEY_MAX, "a label must fit in a key");
+static_assert(QUIPU_LABEL_MAX + 8 <= CRDT_KEY_MAX, "a label must fit in a key");
 
 struct conversations {
 	uint64_t share_us; /* earliest time of the next update of the account state */
@@ -47,9 +47,9 @@ static struct bytes read_setting(const struct crdt *state, enum crdt_table table
 
 /* ---- Read markers ------------------------------------------------------------------------ */
 
-_Static_assert(ROW_UNREAD == 32768 && ROW_ATTENDED == 2048 && LANE_VISIBLE == 0 &&
-		       (ROW_UNREAD | ROW_MENTIONS_ME) == 2129920,
-	       "these values appear in SQL text");
+static_assert(ROW_UNREAD == 32768 && ROW_ATTENDED == 2048 && LANE_VISIBLE == 0 &&
+		      (ROW_UNREAD | ROW_MENTIONS_ME) == 2129920,
+	      "these values appear in SQL text");
 #define UNREAD " conversation = ?1 AND flags & 32768"
 /* Of those rows, the ones that rows.c counts as unread. */
 #define COUNTED " lane = 0 AND deleted_by = 0 AND flags & 2048 = 0"

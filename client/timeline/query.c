@@ -22,7 +22,7 @@ enum { COL_POSITION, COL_AUTHOR, COL_ID, COL_CONVERSATION, COL_MID, COL_KIND, CO
 #define IN_ALL SELECT "INDEXED BY messages_order WHERE ?1 = 0"
 #define IN_ONE SELECT "INDEXED BY messages_conversation WHERE conversation = ?1"
 #define CALLS SELECT "INDEXED BY messages_calls WHERE kind = 11 AND ?1 IN (0, conversation)"
-_Static_assert(QUIPU_MESSAGE_CALL == 11, "the index messages_calls has this number");
+static_assert(QUIPU_MESSAGE_CALL == 11, "the index messages_calls has this number");
 #define OLDER                                                      \
 	" AND lane = ?2 AND (position, author, id) < (?3, ?4, ?5)" \
 	" ORDER BY position DESC, author DESC, id DESC"

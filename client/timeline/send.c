@@ -17,9 +17,9 @@
 
 #define TTL_MAX_S (30 * 86400)
 
-_Static_assert(QUIPU_TEXT_MAX == CONTENT_TEXT_MAX && QUIPU_REACTION_MAX == CONTENT_REACTION_MAX &&
-		       QUIPU_ATTACHMENTS_MAX == CONTENT_ATTACHMENTS_MAX,
-	       "the limits of the API are those of the content format");
+static_assert(QUIPU_TEXT_MAX == CONTENT_TEXT_MAX && QUIPU_REACTION_MAX == CONTENT_REACTION_MAX &&
+		      QUIPU_ATTACHMENTS_MAX == CONTENT_ATTACHMENTS_MAX,
+	      "the limits of the API are those of the content format");
 
 /* ---- Validation -------------------------------------------------------------------------- */
 
@@ -309,7 +309,7 @@ int quipu_send_poll(struct quipu *q, uint64_t conversation, const struct quipu_d
 
 static uint32_t to_position_units(double degrees)
 {
-	return (uint32_t)(degrees * CONTENT_UNITS_PER_DEGREE + 0.5);
+	return (uint32_t)(degrees * (double)CONTENT_UNITS_PER_DEGREE + 0.5);
 }
 
 int quipu_send_location(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,

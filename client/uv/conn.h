@@ -8,7 +8,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
 #include <uv.h>
 
 struct client_conn;

@@ -14,8 +14,6 @@
 #include "base/clock.h"
 #include "base/server/metric.h"
 
-#include <stdbool.h>
-
 #define BATCH_QUEUE_SLOTS 4
 
 /* Makes an event loop run another iteration soon. wake() is called from other threads. */

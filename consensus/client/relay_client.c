@@ -36,16 +36,16 @@ struct call_state {
 	struct list link; /* must be first */
 	uint64_t id;	  /* 0 if the call was refused */
 };
-_Static_assert(sizeof(struct call_state) <= sizeof(((struct shard_call *)0)->priv),
-	       "call_state fits");
+static_assert(sizeof(struct call_state) <= sizeof(((struct shard_call *)0)->priv),
+	      "call_state fits");
 
 /* Stored in shard_subscription.priv. */
 struct sub_state {
 	struct list link; /* must be first */
 	struct relay_update update;
 };
-_Static_assert(sizeof(struct sub_state) <= sizeof(((struct shard_subscription *)0)->priv),
-	       "sub_state fits");
+static_assert(sizeof(struct sub_state) <= sizeof(((struct shard_subscription *)0)->priv),
+	      "sub_state fits");
 
 static struct call_state *call_state(struct shard_call *call)
 {

@@ -56,8 +56,7 @@ struct call_priv {
 	int status;
 	uint32_t remote; /* slot + 1 while the call is forwarded, otherwise 0 */
 };
-_Static_assert(sizeof(struct call_priv) <= sizeof(((struct shard_call *)0)->priv),
-	       "call_priv fits");
+static_assert(sizeof(struct call_priv) <= sizeof(((struct shard_call *)0)->priv), "call_priv fits");
 
 static inline struct call_priv *call_priv(struct shard_call *c)
 {

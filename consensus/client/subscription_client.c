@@ -39,8 +39,8 @@ struct sub_state {
 	uint32_t shard;
 	int end_status;
 };
-_Static_assert(sizeof(struct sub_state) <= sizeof(((struct shard_subscription *)0)->priv),
-	       "sub_state fits");
+static_assert(sizeof(struct sub_state) <= sizeof(((struct shard_subscription *)0)->priv),
+	      "sub_state fits");
 
 static struct subscription_client *subscriptions_of(const struct shard_client *client)
 {

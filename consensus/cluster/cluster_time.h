@@ -21,8 +21,6 @@
 
 #include "base/clock.h"
 
-#include <stdbool.h>
-
 #define TIME_AGREEMENT_MS 5000 /* clocks agree if they differ by at most this much */
 
 /* A time is stored as an offset: Unix time minus this node's monotonic time, in milliseconds. */

@@ -17,7 +17,6 @@
 #include "consensus/fsm/node_row.h"
 #include "log/record.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define RESTRICTION_SUBJECT_MAX 95 /* characters */

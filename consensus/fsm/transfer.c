@@ -338,7 +338,7 @@ static int apply_advance(struct fsm *m, const struct move_cmd *c)
 	switch (c->phase) {
 	case TRANSFER_FROZEN:
 		s->frozen_ms = m->time_ms;
-		/* fall through */
+		[[fallthrough]];
 	case TRANSFER_RELEASED:
 		s->transfer.frozen_offset = log_end(m);
 		break;

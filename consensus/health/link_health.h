@@ -11,7 +11,6 @@
 #ifndef QUIPU_CONSENSUS_HEALTH_LINK_HEALTH_H
 #define QUIPU_CONSENSUS_HEALTH_LINK_HEALTH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LINK_LOSSY_DELAY_US 200000 /* the minimum retransmission timeout of TCP on Linux */

@@ -11,7 +11,6 @@
 #ifndef QUIPU_CONSENSUS_HEALTH_NODE_HEALTH_H
 #define QUIPU_CONSENSUS_HEALTH_NODE_HEALTH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* X(ID, "name", floor in milliseconds, "description"). A delay below the floor is never a fault. If

@@ -3,7 +3,6 @@
 #ifndef QUIPU_CONSENSUS_PLACEMENT_LEADER_BALANCER_H
 #define QUIPU_CONSENSUS_PLACEMENT_LEADER_BALANCER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -28,7 +28,6 @@
 #include "base/cluster/limits.h"
 #include "consensus/fsm/node_row.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PLACEMENT_REPLICAS_MAX 9 /* replicas per shard */

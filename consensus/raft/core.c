@@ -11,9 +11,9 @@
 
 #include <string.h>
 
-_Static_assert((int)RAFT_GROUP_COMMAND == RAFT_COMMAND && (int)RAFT_GROUP_BARRIER == RAFT_BARRIER &&
-		       (int)RAFT_GROUP_CHANGE == RAFT_CHANGE,
-	       "entry types must match libraft's");
+static_assert((int)RAFT_GROUP_COMMAND == RAFT_COMMAND && (int)RAFT_GROUP_BARRIER == RAFT_BARRIER &&
+		      (int)RAFT_GROUP_CHANGE == RAFT_CHANGE,
+	      "entry types must match libraft's");
 
 struct group_core {
 	enum raft_group_role reported_role; /* as last reported to the owner */

@@ -14,8 +14,6 @@
 #include "log/entry.h"
 #include "log/journal/journal.h"
 
-#include <stdbool.h>
-
 #define RAFT_GROUP_ELECTION_MS 1000 /* default */
 #define RAFT_GROUP_HEARTBEAT_MS 100 /* default */
 #define RAFT_GROUP_VOTERS_MAX 9

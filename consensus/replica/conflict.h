@@ -18,7 +18,6 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_CONFLICT_H
 #define QUIPU_CONSENSUS_REPLICA_CONFLICT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CONFLICTS_DIR "conflicts"

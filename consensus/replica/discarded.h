@@ -12,7 +12,6 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_DISCARDED_H
 #define QUIPU_CONSENSUS_REPLICA_DISCARDED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define DISCARDED_SUFFIX ".entries"

@@ -20,7 +20,6 @@
 #include "base/cluster/node_set.h"
 #include "log/disk.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define REPAIR_RETRY_MS 1000	    /* interval between requests to successive peers */

@@ -31,8 +31,8 @@
 
 #define SAVE_RETRY_MS 1000 /* after a full disk */
 
-_Static_assert(SHARD_VOTERS_MAX == RAFT_GROUP_VOTERS_MAX,
-	       "the lists of voters must have one length");
+static_assert(SHARD_VOTERS_MAX == RAFT_GROUP_VOTERS_MAX,
+	      "the lists of voters must have one length");
 
 enum retire_phase {
 	RETIRE_NONE,

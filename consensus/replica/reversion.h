@@ -16,7 +16,6 @@
 #include "base/cluster/node_set.h"
 #include "base/err.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct entry;

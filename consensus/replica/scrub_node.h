@@ -4,7 +4,6 @@
 
 #include "consensus/replica/scrub.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -403,7 +403,7 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 	switch (v) {
 	case VERDICT_HELD:
 		scan->held_bytes += record->content_bytes;
-		/* fall through */
+		[[fallthrough]];
 	case VERDICT_LIVE:
 		scan->n_live++;
 		scan->live_bytes += record->content_bytes;

@@ -6,8 +6,6 @@
 
 #include "base/minmax.h"
 
-#include <stdbool.h>
-
 #define HOLD_DOWN_MIN_MS 10000
 #define HOLD_DOWN_MAX_MS 320000
 #define HOLD_DOWN_RELAPSE_MS 30000 /* a fault within this time after a recovery is a relapse */

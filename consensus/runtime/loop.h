@@ -5,8 +5,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 #define NODE_TICK_MS 20 /* timer granularity */
 
 struct node;

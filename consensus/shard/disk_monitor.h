@@ -8,7 +8,6 @@
 
 #include "consensus/runtime/disk_pressure.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -9,7 +9,6 @@
 #ifndef QUIPU_CONSENSUS_SHARD_LEADER_CACHE_H
 #define QUIPU_CONSENSUS_SHARD_LEADER_CACHE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

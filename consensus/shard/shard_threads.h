@@ -5,8 +5,6 @@
 
 #include "base/err.h"
 
-#include <stdbool.h>
-
 struct shard_loop;
 
 /* The node calls both functions from the main loop. `index` is below `count`. */

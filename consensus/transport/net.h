@@ -14,8 +14,6 @@
 #include "base/cluster/role.h"
 #include "base/os/tcp_stats.h"
 
-#include <stdbool.h>
-
 #define NET_MESSAGE_MAX (8u << 20) /* bytes of one message */
 #define NET_QUEUE_MAX (32u << 20)  /* bytes queued to one peer */
 /* Queue space that Raft entries may not use, so that responses and heartbeats always fit. */

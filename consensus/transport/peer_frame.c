@@ -6,8 +6,8 @@
 #define FLAG_JOINED 1u
 #define FLAG_WORKER 2u
 
-static const char magic_hello[4] = "QPLK", magic_rejection[4] = "QPNO", magic_disk[4] = "QPND",
-		  magic_welcome[4] = "QPOK";
+[[gnu::nonstring]] static const char magic_hello[4] = "QPLK", magic_rejection[4] = "QPNO",
+				     magic_disk[4] = "QPND", magic_welcome[4] = "QPOK";
 
 void peer_hello_put(struct buf *out, const struct peer_hello *h)
 {

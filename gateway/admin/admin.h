@@ -19,8 +19,6 @@
 
 #include "base/err.h"
 
-#include <stdbool.h>
-
 #define ADMIN_LINE_MAX 4096		 /* bytes per request */
 #define ADMIN_BACKUP_READ_MAX (1u << 20) /* bytes of a file per backup-read request */
 /* The limit applies separately to the Unix socket, to administrators and to viewers. */

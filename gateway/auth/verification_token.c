@@ -20,8 +20,8 @@
 #define NONCE_LEN crypto_aead_chacha20poly1305_ietf_NPUBBYTES
 #define PLAINTEXT_LEN 12 /* u64 phone number, u32 Unix time in seconds */
 #define RAW_LEN (NONCE_LEN + PLAINTEXT_LEN + crypto_aead_chacha20poly1305_ietf_ABYTES)
-_Static_assert((RAW_LEN * 4 + 2) / 3 == VERIFICATION_TOKEN_LEN,
-	       "the text length must match the base64url encoding");
+static_assert((RAW_LEN * 4 + 2) / 3 == VERIFICATION_TOKEN_LEN,
+	      "the text length must match the base64url encoding");
 
 struct verification_key {
 	uint8_t aead[32];	  /* encrypts tokens */

@@ -6,7 +6,6 @@
 #ifndef QUIPU_GATEWAY_HTTP_HEADER_CHECK_H
 #define QUIPU_GATEWAY_HTTP_HEADER_CHECK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define HTTP_FIELDS_MAX 64

@@ -9,7 +9,6 @@
 #ifndef QUIPU_GATEWAY_LIMITS_RATE_LIMIT_H
 #define QUIPU_GATEWAY_LIMITS_RATE_LIMIT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,7 +11,6 @@
 #ifndef QUIPU_GATEWAY_LIMITS_USAGE_RATE_H
 #define QUIPU_GATEWAY_LIMITS_USAGE_RATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The buckets live in a set-associative table of fixed size. */

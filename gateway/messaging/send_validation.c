@@ -14,7 +14,7 @@ static const uint32_t ttl_max[] = {
 	[CLASS_STATE] = 30 * DAY_S,
 };
 #define CLASSES (sizeof ttl_max / sizeof ttl_max[0])
-_Static_assert(30 * DAY_S == TTL_MAX_S, "the longest TTL must match the limit of a send command");
+static_assert(30 * DAY_S == TTL_MAX_S, "the longest TTL must match the limit of a send command");
 
 const char *send_validate(const struct wire *w, uint64_t account)
 {

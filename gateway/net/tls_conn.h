@@ -7,7 +7,6 @@
 #include "base/buf.h"
 #include "base/crypto/tls.h"
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct tls_conn {

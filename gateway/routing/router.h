@@ -74,10 +74,10 @@ struct router_call {
 };
 
 /* Returns the caller's state in call `c` as a `struct tag`. Fails to compile if it does not fit. */
-#define ROUTER_STATE(c, tag)                                                                   \
-	({                                                                                     \
-		_Static_assert(sizeof(struct tag) <= sizeof((c)->priv), #tag " is too large"); \
-		(struct tag *)(void *)(c)->priv;                                               \
+#define ROUTER_STATE(c, tag)                                                                  \
+	({                                                                                    \
+		static_assert(sizeof(struct tag) <= sizeof((c)->priv), #tag " is too large"); \
+		(struct tag *)(void *)(c)->priv;                                              \
 	})
 
 struct router {

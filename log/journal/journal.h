@@ -26,8 +26,6 @@
 #include "log/disk.h"
 #include "log/entry.h"
 
-#include <stdbool.h>
-
 #define JOURNAL_REQ_ENTRIES_MAX 1024 /* Maximum entries per request. */
 
 struct journal;

@@ -12,8 +12,8 @@ struct jreq_priv {
 	struct entry **entries; /* A private copy of the array, holding references. */
 	uint64_t bytes;
 };
-_Static_assert(sizeof(struct jreq_priv) <= sizeof(((struct journal_req *)0)->priv),
-	       "struct jreq_priv must fit in journal_req.priv");
+static_assert(sizeof(struct jreq_priv) <= sizeof(((struct journal_req *)0)->priv),
+	      "struct jreq_priv must fit in journal_req.priv");
 static inline struct jreq_priv *jreq_priv(struct journal_req *r)
 {
 	return (struct jreq_priv *)(void *)r->priv;

@@ -7,7 +7,6 @@
 #include "base/err.h"
 #include "log/disk.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -14,7 +14,7 @@ struct clock_file {
 	 * that agree on a much earlier time. 0 if unknown. */
 	uint64_t floor_ms;
 };
-_Static_assert(sizeof(struct clock_file) == 24, "the struct is stored as it is");
+static_assert(sizeof(struct clock_file) == 24, "the struct is stored as it is");
 
 void clock_file_encode(const struct clock_file *c, uint8_t out[CLOCK_FILE_SIZE]);
 

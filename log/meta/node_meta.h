@@ -21,7 +21,7 @@ struct nodemeta {
 	uint32_t added_shards;	  /* Shards added since then, as far as this node knows. */
 	uint64_t restore_id;	  /* Identifies the state that quipuctl restore wrote here, or 0. */
 };
-_Static_assert(sizeof(struct nodemeta) == 80, "the struct is stored as it is");
+static_assert(sizeof(struct nodemeta) == 80, "the struct is stored as it is");
 
 extern const struct mirrored_format nodemeta_format;
 

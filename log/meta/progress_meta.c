@@ -10,8 +10,8 @@
 
 #define SIZE_STEP 4096u /* The file grows in steps, so that most saves need no new disk space. */
 
-_Static_assert(sizeof(struct progress_meta) + 2 * SIZE_STEP <= MIRRORED_SIZE_MAX,
-	       "the file must fit in a struct mirrored_file");
+static_assert(sizeof(struct progress_meta) + 2 * SIZE_STEP <= MIRRORED_SIZE_MAX,
+	      "the file must fit in a struct mirrored_file");
 
 static const struct checked_format format = { "QUIPUPG1", "progress.meta file", 2 };
 

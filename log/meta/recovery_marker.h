@@ -12,8 +12,6 @@
 #include "log/disk.h"
 #include "log/journal/journal.h"
 
-#include <stdbool.h>
-
 #define RECOVERY_MARKER_SIZE 1536u
 #define SHARD_BITMAP_BYTES (SHARDS_MAX / 8) /* Size of a shard bitmap. */
 
@@ -38,7 +36,7 @@ struct recovery_marker {
 	 * discarded: another survivor has a longer log. */
 	uint8_t kept[SHARD_BITMAP_BYTES], discarded[SHARD_BITMAP_BYTES];
 };
-_Static_assert(sizeof(struct recovery_marker) == 1456, "the struct is stored as it is");
+static_assert(sizeof(struct recovery_marker) == 1456, "the struct is stored as it is");
 
 static inline bool shard_bitmap_test(const uint8_t *bits, uint32_t shard)
 {

@@ -20,8 +20,8 @@
 #define ROW_VOTERS_AT 16u
 #define ROW_SIZE 36u
 
-_Static_assert(REPLICAMETA_SIZE_MAX <= MIRRORED_SIZE_MAX,
-	       "the file must fit in a struct mirrored_file");
+static_assert(REPLICAMETA_SIZE_MAX <= MIRRORED_SIZE_MAX,
+	      "the file must fit in a struct mirrored_file");
 
 static const struct checked_format format = { "QUIPURP1", "replicas.meta file", 1 };
 

@@ -10,8 +10,6 @@
 #include "base/crypto/tlog.h"
 #include "log/record.h"
 
-#include <stdbool.h>
-
 #define FRAME_HEADER 152u
 #define FRAME_LZ4 1u	      /* Flag: the body is LZ4-compressed. */
 #define FRAME_HAS_REDACTED 2u /* Flag: some records are redacted. */
@@ -32,7 +30,7 @@ struct frame {
 	uint8_t root[SHA256_LEN];	      /* Merkle root of this frame's records. */
 	uint8_t chain[SHA256_LEN];	      /* SHA-256(previous chain hash | `term` to `root`). */
 };
-_Static_assert(sizeof(struct frame) == FRAME_HEADER, "the struct is stored as it is");
+static_assert(sizeof(struct frame) == FRAME_HEADER, "the struct is stored as it is");
 
 /* Computes SHA-256(nonce | payload), or copies the stored hash of a redacted record. */
 void record_content_hash(const struct record *r, uint8_t out[SHA256_LEN]);

@@ -12,8 +12,6 @@
 #include "base/crypto/hash.h"
 #include "log/segment/frame.h"
 
-#include <stdbool.h>
-
 #define SEGMENT_HEADER 4096u
 #define SEGMENT_FOOTER 4096u
 #define INDEX_VERSION 1
@@ -44,7 +42,7 @@ struct segment_footer {
 	uint8_t chain[SHA256_LEN], root[SHA256_LEN]; /* After the last record. */
 	uint64_t index_checksum;		     /* Checksum of the .idx file. */
 };
-_Static_assert(sizeof(struct segment_footer) == 144, "the struct is stored as it is");
+static_assert(sizeof(struct segment_footer) == 144, "the struct is stored as it is");
 void segment_footer_encode(const struct segment_footer *f, uint8_t out[SEGMENT_FOOTER]);
 int segment_footer_decode(struct segment_footer *f, const uint8_t p[SEGMENT_FOOTER], struct err *e);
 

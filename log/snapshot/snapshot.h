@@ -22,7 +22,7 @@ struct snap_segment {
 	uint32_t sealed;   /* 0 or 1. */
 	uint8_t chain[32]; /* Chain hash after the last frame. */
 };
-_Static_assert(sizeof(struct snap_segment) == 72, "the struct is stored as it is");
+static_assert(sizeof(struct snap_segment) == 72, "the struct is stored as it is");
 
 /* The fields before `conf` are stored as they are. */
 struct snap_manifest {

@@ -6,7 +6,6 @@
 #ifndef QUIPU_LOG_STORE_ROW_FORMAT_H
 #define QUIPU_LOG_STORE_ROW_FORMAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define ROW_KEY_MAX 64

@@ -24,8 +24,6 @@
 #include "log/store/cache.h"
 #include "log/store/tree.h"
 
-#include <stdbool.h>
-
 #define ROW_TABLES 96
 
 struct store;

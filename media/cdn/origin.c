@@ -467,9 +467,9 @@ static void roll_back_upload(struct origin_job *job)
 
 static void on_committed(struct consumer_task *task, const struct fsm_result *result)
 {
-	static const char *const labels[] = {
-		[JOB_UPLOADED] = "uploaded", [JOB_DELETED] = "removed", [JOB_STUCK] = "stuck"
-	};
+	static const char *const labels[] = { [JOB_UPLOADED] = "uploaded",
+					      [JOB_DELETED] = "removed",
+					      [JOB_STUCK] = "stuck" };
 	struct origin_queue *queue = to_queue(task);
 	struct origin *o = queue->origin;
 	struct list *l;

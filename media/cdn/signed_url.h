@@ -15,7 +15,6 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct url_signer;

@@ -21,7 +21,6 @@
 #include "media/store/object_id.h"
 #include "services/operation.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define MEDIA_SIZE_MAX (1ull << 40) /* bytes per object */

@@ -429,7 +429,7 @@ OP_HANDLER(media_list_backup)
 	uint8_t from[8 + MEDIA_ID];
 	int rv;
 
-	_Static_assert(MEDIA_IDS_MAX <= BACKUP_PAGE_MAX, "a walk must fit into a page");
+	static_assert(MEDIA_IDS_MAX <= BACKUP_PAGE_MAX, "a walk must fit into a page");
 	make_owner_key(from, l.owner, req->after);
 	rv = row_walk_from(m->store, T_MEDIA_BY_OWNER, from, sizeof from, on_owner_row, &l,
 			   ctx->err);

@@ -75,7 +75,7 @@ void s3_begin_list(struct s3_job *job, const char *after, s3_response_cb done)
 
 	request->response_max = S3_LIST_BYTES;
 	s3_add_query(job, "list-type", "2");
-	_Static_assert(MEDIA_LIST_MAX == 1000, "max-keys must match");
+	static_assert(MEDIA_LIST_MAX == 1000, "max-keys must match");
 	s3_add_query(job, "max-keys", "1000");
 	s3_add_query(job, "encoding-type", "url");
 	if (*job->s3->config.prefix)

@@ -6,7 +6,6 @@
 #include "media/s3/sigv4.h"
 
 #include <inttypes.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>

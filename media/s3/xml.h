@@ -6,8 +6,6 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#include <stdbool.h>
-
 #define S3_DEPTH_MAX 8
 #define S3_TEXT_MAX 4096 /* fits a percent-encoded key of 1,024 bytes */
 #define S3_CODE_MAX 64

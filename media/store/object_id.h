@@ -6,7 +6,6 @@
 #include "base/crypto/hash.h"
 #include "base/rand.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define MEDIA_ID 16 /* bytes in an object ID */

@@ -11,7 +11,6 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define MEDIA_NAME_SIZE 33	    /* size of a name, including the NUL */

@@ -2,7 +2,6 @@
 #include "base/decimal.h"
 #include "media/transfer/range.h"
 
-#include <stdbool.h>
 #include <string.h>
 #include <strings.h>
 

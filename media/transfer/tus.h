@@ -5,7 +5,6 @@
 
 #include "base/crypto/hash.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -18,7 +18,7 @@
 
 enum { AT_ACCOUNT = 1, AT_DEVICE = 9, AT_KEY_ID = 13, AT_NONCE = 17, AT_CIPHERTEXT = 41 };
 
-_Static_assert(AT_CIPHERTEXT + AEAD_TAG_LEN == PUSH_ENCRYPTION_OVERHEAD, "see the format");
+static_assert(AT_CIPHERTEXT + AEAD_TAG_LEN == PUSH_ENCRYPTION_OVERHEAD, "see the format");
 
 static void derive(uint8_t out[SHA256_LEN], const char *label, const uint8_t seed[32])
 {

@@ -11,8 +11,6 @@
 
 #include "base/rand.h"
 
-#include <stdbool.h>
-
 #define BREAKER_FAILURES 5
 #define BREAKER_BACKOFF_MIN_MS 1000	   /* first backoff; it doubles after each failed trial */
 #define BREAKER_BACKOFF_MAX_MS 300000	   /* limit of the computed backoff */

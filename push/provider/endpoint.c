@@ -18,10 +18,10 @@
 #define P256DH_LEN 65
 #define AUTH_LEN 16
 
-_Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN +
-			       PUSH_ENCRYPTION_OVERHEAD <=
-		       PUSH_ENDPOINT_MAX,
-	       "the largest valid endpoint must fit into PUSH_ENDPOINT_MAX");
+static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN +
+			      PUSH_ENCRYPTION_OVERHEAD <=
+		      PUSH_ENDPOINT_MAX,
+	      "the largest valid endpoint must fit into PUSH_ENDPOINT_MAX");
 
 /* ---- Strings ----------------------------------------------------------------------------- */
 

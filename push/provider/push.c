@@ -309,8 +309,8 @@ static void send_request(struct push_request *req)
 	req->http.arg = req;
 	req->sent_us = clock_us(p->clock);
 	/* fetch_send() cannot fail, because its queue is larger than the job limit. */
-	_Static_assert(PUSH_JOBS_MAX < FETCH_QUEUED_MAX,
-		       "the fetch queue must hold all jobs and a token request");
+	static_assert(PUSH_JOBS_MAX < FETCH_QUEUED_MAX,
+		      "the fetch queue must hold all jobs and a token request");
 	AZ(fetch_send(req->provider == &push_web ? p->fetch_web : p->fetch, &req->http));
 }
 

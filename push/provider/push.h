@@ -23,7 +23,6 @@
 #include "base/err.h"
 #include "base/list.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PUSH_ENDPOINT_MAX 2560 /* maximum size of an encoded endpoint */

@@ -5,8 +5,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
-
 #define WEB_POINT_LEN 65
 #define WEB_AUTH_LEN 16
 #define WEB_SALT_LEN 16

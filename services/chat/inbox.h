@@ -10,7 +10,6 @@
 #ifndef QUIPU_SERVICES_CHAT_INBOX_H
 #define QUIPU_SERVICES_CHAT_INBOX_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

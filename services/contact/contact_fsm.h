@@ -19,8 +19,8 @@ struct contacts_row {
 	uint32_t zero;
 	struct contact_entry entries[]; /* sorted by account */
 } PACKED;
-_Static_assert(sizeof(struct contacts_row) + CONTACTS_MAX * CONTACT_SIZE <= 60u << 10,
-	       "the largest contact list must fit into one row");
+static_assert(sizeof(struct contacts_row) + CONTACTS_MAX * CONTACT_SIZE <= 60u << 10,
+	      "the largest contact list must fit into one row");
 
 /* Returns true if the request's precondition holds for an object with the given version.
  *

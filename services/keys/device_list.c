@@ -23,8 +23,8 @@
 /* How far a list may advance the account's device numbers, which must not wrap around. */
 #define LOST_DEVICES_MAX 64
 
-_Static_assert(DEVICES_MAX + 2 <= COMMAND_RECORDS_MAX,
-	       "a list causes an event, a notice, and another notice for each dropped device");
+static_assert(DEVICES_MAX + 2 <= COMMAND_RECORDS_MAX,
+	      "a list causes an event, a notice, and another notice for each dropped device");
 
 static bool device_is_active(struct fsm *m, uint64_t account, uint32_t device)
 {

@@ -366,9 +366,8 @@ static bool find_recent_claim(const struct device_prekeys *c,
 static void record_claim(struct device_prekeys *c, const struct keys_claim_request *claim,
 			 const uint64_t position[POOLS])
 {
-	static const unsigned claims_kept[POOLS] = {
-		[POOL_CURVE] = KEYS_CLAIMS_KEPT, [POOL_KEM] = KEYS_KEM_CLAIMS_KEPT
-	};
+	static const unsigned claims_kept[POOLS] = { [POOL_CURVE] = KEYS_CLAIMS_KEPT,
+						     [POOL_KEM] = KEYS_KEM_CLAIMS_KEPT };
 	uint64_t n = c->row.n_claims;
 	struct recent_claim *x = &c->row.claims[n % KEYS_CLAIMS_KEPT];
 

@@ -6,7 +6,6 @@
 #include "base/buf.h"
 
 #include <jansson.h>
-#include <stdbool.h>
 
 json_t *golden_hex(const void *p, size_t n);
 json_t *golden_id(uint64_t id);

@@ -6,8 +6,6 @@
 
 #include "log/kv/kv.h"
 
-#include <stdbool.h>
-
 /* Forks. Returns true in the child, which must end with _exit(0). The parent waits, aborts if
  * the child crashed or hung, and returns false. */
 bool kv_lossy_fork(void);

@@ -7,7 +7,6 @@
 #include "base/clock.h"
 #include "base/rand.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

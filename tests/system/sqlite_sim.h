@@ -7,7 +7,6 @@
 #ifndef QUIPU_TESTS_SYSTEM_SQLITE_SIM_H
 #define QUIPU_TESTS_SYSTEM_SQLITE_SIM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct sqlite_sim;

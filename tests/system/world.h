@@ -322,20 +322,20 @@ bool device_await_up(struct device *d);
 #define OUTCOME_UNKNOWN 1 /* the application crashed or was closed before it had the result */
 /* Runs an operation of quipu.h and returns its code, QUIPU_ERR_TIMEOUT or OUTCOME_UNKNOWN. The
  * arguments omit the first and the last parameter: AWAIT(d, quipu_block, account, true). */
-#define AWAIT(d, function, ...)                                              \
-	({                                                                   \
-		struct quipu_op op_ = { 0 };                                 \
-		device_await_up(d) ? (function((d)->q, ##__VA_ARGS__, &op_), \
-				      device_await_op(d, &op_, #function)) : \
-				     OUTCOME_UNKNOWN;                        \
+#define AWAIT(d, function, ...)                                                          \
+	({                                                                               \
+		struct quipu_op op_ = { 0 };                                             \
+		device_await_up(d) ? (function((d)->q __VA_OPT__(, ) __VA_ARGS__, &op_), \
+				      device_await_op(d, &op_, #function)) :             \
+				     OUTCOME_UNKNOWN;                                    \
 	})
 int device_await_op(struct device *d, struct quipu_op *op, const char *name);
 /* The same for a local call, which does not wait. The application must be running. */
-#define CALL(d, function, ...)                                      \
-	({                                                          \
-		struct quipu_error error_ = { 0 };                  \
-		int rv_ = function((d)->q, ##__VA_ARGS__, &error_); \
-		device_call_result(d, rv_, &error_, #function);     \
+#define CALL(d, function, ...)                                                  \
+	({                                                                      \
+		struct quipu_error error_ = { 0 };                              \
+		int rv_ = function((d)->q __VA_OPT__(, ) __VA_ARGS__, &error_); \
+		device_call_result(d, rv_, &error_, #function);                 \
 	})
 int device_call_result(struct device *d, int rv, const struct quipu_error *error, const char *name);
 

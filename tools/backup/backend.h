@@ -8,8 +8,6 @@
 #include "base/buf.h"
 #include "tools/backup/catalog.h"
 
-#include <stdbool.h>
-
 struct backup_backend;
 
 struct backup_backend_ops {

@@ -13,7 +13,6 @@
 #include "base/err.h"
 
 #include <sodium.h>
-#include <stdbool.h>
 
 #define BACKUP_CHUNK (64u << 10)
 

@@ -6,7 +6,6 @@
 
 #include "base/buf.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Appends untrusted text to `b`, escaping invalid UTF-8, control characters, bidirectional

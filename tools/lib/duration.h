@@ -2,7 +2,6 @@
 #ifndef QUIPU_TOOLS_LIB_DURATION_H
 #define QUIPU_TOOLS_LIB_DURATION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define DURATION_MAX_S (520ull * 7 * 86400) /* ten years */

@@ -3,7 +3,6 @@
 #ifndef QUIPU_TOOLS_LIB_PROGRESS_H
 #define QUIPU_TOOLS_LIB_PROGRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct progress {

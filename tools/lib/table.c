@@ -5,7 +5,6 @@
 #include "tools/lib/table.h"
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -5,8 +5,6 @@
 #include "base/err.h"
 #include "log/record.h"
 
-#include <stdbool.h>
-
 #define FILTER_IDS_MAX 64
 
 /* All zeros selects every record except the copies that slot moves append. */

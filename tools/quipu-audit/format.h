@@ -5,8 +5,6 @@
 #include "base/buf.h"
 #include "log/record.h"
 
-#include <stdbool.h>
-
 enum format { FORMAT_TABLE, FORMAT_JSONL, FORMAT_CSV };
 
 /* Set `format` and `payload`, and zero the rest. */

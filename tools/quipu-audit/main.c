@@ -54,9 +54,9 @@ static int set_until(void *settings, const char *value, struct err *e)
 
 static int set_format(void *settings, const char *value, struct err *e)
 {
-	static const char *const names[] = {
-		[FORMAT_TABLE] = "table", [FORMAT_JSONL] = "jsonl", [FORMAT_CSV] = "csv"
-	};
+	static const char *const names[] = { [FORMAT_TABLE] = "table",
+					     [FORMAT_JSONL] = "jsonl",
+					     [FORMAT_CSV] = "csv" };
 
 	for (enum format f = FORMAT_TABLE; f <= FORMAT_CSV; f++) {
 		if (strcmp(value, names[f]))

@@ -6,8 +6,6 @@
 #include "base/err.h"
 #include "tools/quipu-image/blurhash.h"
 
-#include <stdbool.h>
-
 #define TRANSCODE_FRAMES_MAX 1000
 #define TRANSCODE_THUMB_MAX 4096 /* bytes; the limit in client/content/attachment.h */
 

@@ -7,7 +7,6 @@
 
 #include <libavcodec/avcodec.h>
 #include <libavformat/avformat.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define VIDEO_STREAMS_MAX 64

@@ -4,7 +4,6 @@
 #ifndef QUIPU_TOOLS_QUIPU_VIDEO_XIPH_H
 #define QUIPU_TOOLS_QUIPU_VIDEO_XIPH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

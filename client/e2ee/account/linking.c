@@ -12,7 +12,7 @@
 #define SECRETS_MAX 8192 /* reserved in a buffer, which must not move once it holds a secret */
 
 #define ASSERT_SIZE(actual, expected) \
-	_Static_assert((actual) == (expected), "size must match libsodium")
+	static_assert((actual) == (expected), "size must match libsodium")
 ASSERT_SIZE(LINKING_KEM_PK, crypto_kem_xwing_PUBLICKEYBYTES);
 ASSERT_SIZE(LINKING_KEM_CT, crypto_kem_xwing_CIPHERTEXTBYTES);
 ASSERT_SIZE(LINKING_KEM_SEED, crypto_kem_xwing_SECRETKEYBYTES);

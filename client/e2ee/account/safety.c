@@ -74,8 +74,8 @@ static const uint8_t frame[] = { 0x08, VERSION, 0x12, 34, 0x0a, 32, /* own */
 void safety_qr(uint8_t out[SAFETY_QR], const uint8_t own[SAFETY_HASH],
 	       const uint8_t peer[SAFETY_HASH])
 {
-	_Static_assert(sizeof frame + 2 * SAFETY_HASH == SAFETY_QR,
-		       "SAFETY_QR must match the layout");
+	static_assert(sizeof frame + 2 * SAFETY_HASH == SAFETY_QR,
+		      "SAFETY_QR must match the layout");
 	memcpy(out, frame, 6);
 	memcpy(out + 6, own, SAFETY_HASH);
 	memcpy(out + 6 + SAFETY_HASH, frame + 6, 4);

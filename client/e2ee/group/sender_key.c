@@ -15,8 +15,8 @@ enum {
 	ITERATION_MAX = 1 << 30, /* keeps counters far from overflow */
 	MESSAGE_MAX = 65536	 /* the protocol's limit for a message body */
 };
-_Static_assert(SENDER_KEY_MAX_SKIP <= SENDER_KEY_SKIPPED_MAX,
-	       "all seeds skipped by one message must fit");
+static_assert(SENDER_KEY_MAX_SKIP <= SENDER_KEY_SKIPPED_MAX,
+	      "all seeds skipped by one message must fit");
 
 /* ---- derivations shared by sender and recipient ------------------------------------------ */
 
@@ -34,7 +34,7 @@ static void advance_chain_key(uint8_t seed[PRIM_KEY], uint8_t chain[PRIM_KEY])
 
 static void derive_message_keys(struct message_keys *k, const uint8_t seed[PRIM_KEY])
 {
-	_Static_assert(sizeof *k == 80, "HKDF output must map onto the struct without padding");
+	static_assert(sizeof *k == 80, "HKDF output must map onto the struct without padding");
 	prim_derive((uint8_t *)k, sizeof *k, seed, PRIM_KEY, KEY_LABEL);
 }
 

@@ -7,9 +7,8 @@
 
 enum { PAD_BLOCK = 64, AD_LEN = sizeof AD_LABEL + 8 };
 
-_Static_assert(TITLE_MAX / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK + PRIM_AEAD_TAG <=
-		       GROUPCHANGE_DATA_MAX,
-	       "an encrypted title must fit in a group change");
+static_assert(TITLE_MAX / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK + PRIM_AEAD_TAG <= GROUPCHANGE_DATA_MAX,
+	      "an encrypted title must fit in a group change");
 
 void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct bytes text,
 		   const uint8_t *extras_hash, struct buf *out)

@@ -5,8 +5,8 @@
 struct payload_keys {
 	uint8_t cipher[PRIM_KEY], mac[PRIM_KEY], iv[PRIM_IV];
 };
-_Static_assert(sizeof(struct payload_keys) == 80,
-	       "HKDF output must map onto the struct without padding");
+static_assert(sizeof(struct payload_keys) == 80,
+	      "HKDF output must map onto the struct without padding");
 
 void payload_encrypt(const void *content, size_t len, struct rand *rand, struct buf *body,
 		     uint8_t key[PAYLOAD_KEY])

@@ -65,8 +65,8 @@ static void kdf_ck(uint8_t chain[PRIM_KEY], uint8_t message[PRIM_KEY])
 struct message_keys {
 	uint8_t cipher[PRIM_KEY], mac[PRIM_KEY], iv[PRIM_IV];
 };
-_Static_assert(sizeof(struct message_keys) == 80,
-	       "HKDF output must map onto the struct without padding");
+static_assert(sizeof(struct message_keys) == 80,
+	      "HKDF output must map onto the struct without padding");
 
 static void expand_message_key(struct message_keys *m, const uint8_t key[PRIM_KEY])
 {

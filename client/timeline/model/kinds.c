@@ -12,9 +12,9 @@ enum {
 #undef NOT_STORED
 };
 
-#define X(NAME, name, has_content, ...)                                              \
-	_Static_assert((has_content) == (STORING_KINDS >> QUIPU_MESSAGE_##NAME & 1), \
-		       #NAME " must have both has_content and a row in content.tbl, or neither");
+#define X(NAME, name, has_content, ...)                                             \
+	static_assert((has_content) == (STORING_KINDS >> QUIPU_MESSAGE_##NAME & 1), \
+		      #NAME " must have both has_content and a row in content.tbl, or neither");
 #include "client/timeline/model/kinds.tbl"
 
 /* Unlike an array, a switch fails to compile if a kind has no row. */

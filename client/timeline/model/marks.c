@@ -9,7 +9,7 @@
 /* The pins and unpins that count in a conversation. Older ones are ignored. */
 #define PIN_CHANGES_MAX 1000
 
-_Static_assert(EFFECT_PIN == 5, "the index messages_pins has this number");
+static_assert(EFFECT_PIN == 5, "the index messages_pins has this number");
 
 struct bytes marks_star_key(uint8_t key[STAR_KEY_LEN], const struct msgrow *row)
 {

@@ -10,10 +10,10 @@
 #define VOTERS_MAX GROUPSTATE_MEMBERS_MAX /* former members count too */
 #define CLOCK_SKEW_MS 10000		  /* between the shards that accept a vote and a closing */
 
-_Static_assert(QUIPU_QUESTION_MAX == CONTENT_QUESTION_MAX &&
-		       QUIPU_OPTIONS_MAX == CONTENT_OPTIONS_MAX &&
-		       QUIPU_OPTION_MAX == CONTENT_OPTION_MAX,
-	       "the limits of the API are those of the content format");
+static_assert(QUIPU_QUESTION_MAX == CONTENT_QUESTION_MAX &&
+		      QUIPU_OPTIONS_MAX == CONTENT_OPTIONS_MAX &&
+		      QUIPU_OPTION_MAX == CONTENT_OPTION_MAX,
+	      "the limits of the API are those of the content format");
 
 bool polls_allows(const struct content *poll, uint32_t choices)
 {

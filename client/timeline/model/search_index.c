@@ -25,7 +25,7 @@ enum {
 	KEYS_MAX = 1 << 20,
 	SLOT_WORDS = SEARCH_SEGMENT_ROWS / 64,
 };
-_Static_assert(SEARCH_SEGMENT_ROWS == 1 << SLOT_BITS, "a key can hold any slot");
+static_assert(SEARCH_SEGMENT_ROWS == 1 << SLOT_BITS, "a key can hold any slot");
 
 /* ---- Grams ------------------------------------------------------------------------------- */
 

@@ -27,9 +27,9 @@ static int leave_with_state(struct bridge_call *c)
 /* Classifies a file as the terminal client does: by its content, and otherwise by its name. */
 static json_t *inspect_file(struct bridge_call *c)
 {
-	static const char *const kinds[] = {
-		[MEDIA_OTHER] = "other", [MEDIA_IMAGE] = "image", [MEDIA_VIDEO] = "video"
-	};
+	static const char *const kinds[] = { [MEDIA_OTHER] = "other",
+					     [MEDIA_IMAGE] = "image",
+					     [MEDIA_VIDEO] = "video" };
 	const struct quipu_picture *header = param_bytes(c, "header");
 	const void *data = header->size ? (const void *)header->data : "";
 	const char *named = media_type_for_name(param_string(c, "name"));

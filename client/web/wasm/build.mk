@@ -19,7 +19,7 @@ web-engine: $(WASM)/.sources
 wasm: $(WASM)/.sources
 	$(Q)$(MAKE) --no-print-directory wasm-test
 wasm-test: $(WASM)/test_client.wasm
-	$(Q)node --no-warnings --experimental-wasi-unstable-preview1 tests/wasm/run.mjs $<
+	$(Q)node --disable-warning=ExperimentalWarning tests/wasm/run.mjs $<
 
 ifneq ($(filter wasm-test $(WASM)/%,$(MAKECMDGOALS)),)
 
@@ -36,11 +36,13 @@ WASM_THIRD_PARTY := $(WASM)/sqlite/sqlite3.c $(shell find $(WASM_SODIUM) -name '
 		$(addprefix symcipher/,aes_ct aes_ct_enc aes_ct_dec aes_ct_cbcenc aes_ct_cbcdec))
 WASM_HEADERS := $(addprefix $(WASM)/include/,sqlite3.h jansson_config.h sodium/version.h xxhash.h)
 
-WASM_CC = $(CLANG) --target=wasm32-wasi -Os -D_GNU_SOURCE -DZ_SOLO $(addprefix -isystem , \
+# Debian 12's wasi-libc has only the deprecated name of the target wasm32-wasip1.
+WASM_CC = $(CLANG) --target=wasm32-wasi -Wno-deprecated -Os -D_GNU_SOURCE -DZ_SOLO \
+	$(addprefix -isystem , \
 	client/web/wasm/include $(WASM)/include $(WASM)/include/sodium $(WASM_SODIUM)/include \
 	$(WASM_SODIUM)/include/sodium $(addprefix $(WASM_SRC)/,bearssl/inc jansson/src utf8proc zlib))
 
-$(WASM)/obj/%.o: WASM_FLAGS = -std=gnu11 -I. -MMD -MP $(WARN)
+$(WASM)/obj/%.o: WASM_FLAGS = -std=gnu23 -I. -MMD -MP $(WARN)
 $(WASM)/obj/$(WASM_SRC)/libsodium/%.o: WASM_FLAGS = -w -DCONFIGURED -DNATIVE_LITTLE_ENDIAN \
 	-DHAVE_GETENTROPY -DHAVE_SYS_RANDOM_H -DHAVE_EXPLICIT_BZERO -D_WASI_EMULATED_SIGNAL
 $(WASM)/obj/$(WASM_SRC)/jansson/%.o: WASM_FLAGS = -w -DHAVE_STDINT_H -DHAVE_UNISTD_H
@@ -71,7 +73,7 @@ $(WASM)/include/xxhash.h:
 	$(Q)install -D -m 644 /usr/include/xxhash.h $@
 
 $(WASM)/libquipu.a: $(call objects,$(WASM_OWN) $(WASM_THIRD_PARTY),$(WASM))
-	$(Q)rm -f $@ && llvm-ar qcs $@ $^
+	$(Q)rm -f $@ && llvm-ar-22 qcs $@ $^
 
 WASM_LINK = $(Q)$(WASM_CC) -Wl,--stack-first,-z,stack-size=1048576 -o $@ $^ -lwasi-emulated-signal
 

@@ -14,13 +14,13 @@
 #define FIELDS_MAX 512	    /* bytes of a record's headers, or of the fields before its value */
 #define CRC32C_POLYNOMIAL 0x82f63b78u /* reflected; RFC 3720, section 12.1 */
 
-_Static_assert(RECORD_PAYLOAD_MAX + 2 * FIELDS_MAX < 1 << 20, "RECORD_LENGTH_MAX is too small");
+static_assert(RECORD_PAYLOAD_MAX + 2 * FIELDS_MAX < 1 << 20, "RECORD_LENGTH_MAX is too small");
 
 /* ---- CRC-32C ------------------------------------------------------------------------------ */
 
 static uint32_t crc32c_bytes(uint32_t crc, const uint8_t *p, size_t n)
 {
-	static _Thread_local uint32_t table[256];
+	static thread_local uint32_t table[256];
 
 	if (!table[1]) {
 		for (uint32_t i = 0; i < 256; i++) {
@@ -150,7 +150,7 @@ static uint8_t *put_headers(uint8_t *start, const struct record *r)
 static bool add_record(struct kafka_batch *batch, const struct record *r, size_t limit)
 {
 	/* Shared between calls, because the build zeroes local arrays on every entry. */
-	static _Thread_local uint8_t front[FIELDS_MAX], headers[FIELDS_MAX];
+	static thread_local uint8_t front[FIELDS_MAX], headers[FIELDS_MAX];
 	bool redacted = r->flags & RECORD_REDACTED;
 	size_t value_len = redacted ? 0 : r->payload_len, front_len, headers_len, len, needed;
 	struct buf *out = batch->out;

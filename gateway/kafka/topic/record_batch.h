@@ -7,8 +7,6 @@
 #include "base/buf.h"
 #include "log/record.h"
 
-#include <stdbool.h>
-
 /* A batch that is being appended to `out`. Set `out` and `epoch`, and zero the rest. */
 struct kafka_batch {
 	struct buf *out;

@@ -35,7 +35,7 @@ enum {
 	REQ_REFRESH = REQ_AUTH + 32,
 	REQ_LEN = REQ_REFRESH + 32
 };
-_Static_assert(REQ_LEN <= AUTH_LINK_REQUEST_MAX, "the shard must be able to store a link request");
+static_assert(REQ_LEN <= AUTH_LINK_REQUEST_MAX, "the shard must be able to store a link request");
 
 static bool parse_link_id(struct http_req *r, uint8_t id[16])
 {

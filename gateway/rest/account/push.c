@@ -19,8 +19,8 @@
 
 static const struct rate_limit endpoint_limit = { "push-endpoints", 60, 60000 };
 
-_Static_assert(PUSH_CMD_ENDPOINT_MAX >= PUSH_ENDPOINT_MAX,
-	       "the shard must be able to store every endpoint");
+static_assert(PUSH_CMD_ENDPOINT_MAX >= PUSH_ENDPOINT_MAX,
+	      "the shard must be able to store every endpoint");
 
 static void reply_no_provider(struct http_req *r)
 {

@@ -9,8 +9,6 @@
 
 #include "tests/harness/common/traffic.h"
 
-#include <stdbool.h>
-
 #define PLAN_GROUP_MEMBERS_MAX 8
 #define PLAN_GROUP_MESSAGES 20 /* messages per group */
 #define PLAN_TOP_SENDERS 100   /* groups are drawn from the most active senders */

@@ -9,8 +9,6 @@
 
 #include "tests/harness/common/traffic.h"
 
-#include <stdbool.h>
-
 #define PHRASE_BYTES 24
 #define PHRASE_BYTES_MAX 32 /* UTF-16 phrases are longer because half their bytes are zero */
 

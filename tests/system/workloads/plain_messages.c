@@ -5,7 +5,8 @@
 
 #include <string.h>
 
-static const uint8_t marker[8] = "unsigned"; /* starts the ID of each forged message */
+/* Starts the ID of each forged message. */
+[[gnu::nonstring]] static const uint8_t marker[8] = "unsigned";
 
 static void step(void)
 {

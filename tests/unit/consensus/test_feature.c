@@ -136,7 +136,7 @@ static void on_result(struct shard_call *c, int status, const struct fsm_result 
 	a->result = r ? r->status : -1;
 }
 
-static struct outcome request(__typeof__(shard_client_query) *send, unsigned i, const uint8_t *cmd,
+static struct outcome request(typeof(shard_client_query) *send, unsigned i, const uint8_t *cmd,
 			      size_t len)
 {
 	struct outcome a = { 0 };

@@ -40,9 +40,8 @@ static void complete_file(uint8_t *golden, uint32_t size, const char *magic)
 
 static void node_row_has_varint_ids(void **state)
 {
-	static const uint8_t golden[] = {
-		0xbf, 3, 0xff, 7, 4, 0x80, 1, 7, [23] = 5, 6, 3, 'a', ':', '1', 1, 'r'
-	};
+	static const uint8_t golden[] = { 0xbf,	    3, 0xff, 7,	  4,   0x80, 1, 7,
+					  [23] = 5, 6, 3,    'a', ':', '1',  1, 'r' };
 	struct buf out = BUF_INIT;
 	struct node_row got;
 

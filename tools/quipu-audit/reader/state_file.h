@@ -6,8 +6,6 @@
 
 #include "base/os/file.h"
 
-#include <stdbool.h>
-
 /* Returns false if `path` is NULL or does not exist. Other errors are left to state_file_read(). */
 bool state_file_exists(const char *path);
 

@@ -22,7 +22,6 @@
 #include "base/server/hist.h"
 
 #include <netinet/in.h>
-#include <stdbool.h>
 
 #define DEVICE_SEND_WINDOW 32 /* the protocol's limit on unacknowledged sends */
 #define FLEET_GATEWAYS_MAX 16

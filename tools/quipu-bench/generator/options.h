@@ -4,8 +4,6 @@
 
 #include "base/err.h"
 
-#include <stdbool.h>
-
 #define BENCH_MESSAGES_MAX 100000000
 #define BENCH_CONNECTIONS_MAX 200000
 #define BENCH_SECONDS_DEFAULT 10

@@ -10,7 +10,6 @@
 #include "tools/lib/cli.h"
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Exit statuses. */

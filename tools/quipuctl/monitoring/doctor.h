@@ -7,7 +7,6 @@
 #include "base/os/addr.h"
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum doctor_check {

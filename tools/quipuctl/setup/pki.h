@@ -5,7 +5,6 @@
 #include "base/err.h"
 
 #include <openssl/x509.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PKI_PATH_MAX 512

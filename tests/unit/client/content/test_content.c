@@ -34,7 +34,7 @@ static struct content minimal_content(enum content_kind kind)
 	case CONTENT_EDIT:
 	case CONTENT_REACTION:
 		c.text = bytes_text("\xf0\x9f\x91\x8d");
-		/* fall through */
+		[[fallthrough]];
 	case CONTENT_DELETE:
 	case CONTENT_PIN:
 	case CONTENT_UNPIN:
@@ -59,7 +59,7 @@ static struct content minimal_content(enum content_kind kind)
 		break;
 	case CONTENT_CALL_STATUS:
 		c.call.outcome = 5;
-		/* fall through */
+		[[fallthrough]];
 	case CONTENT_CALL_RING:
 	case CONTENT_CALL_ANSWER:
 	case CONTENT_CALL_DATA:
@@ -74,13 +74,13 @@ static struct content minimal_content(enum content_kind kind)
 		break;
 	case CONTENT_PRIMARY_OFFER:
 		c.data = bytes_of("\x01\x02", 2);
-		/* fall through */
+		[[fallthrough]];
 	case CONTENT_PRIMARY_READY:
 		c.version = 3;
 		break;
 	case CONTENT_RESEND:
 		c.ref.sender = 7;
-		/* fall through */
+		[[fallthrough]];
 	case CONTENT_SENDER_KEY:
 	case CONTENT_STATE:
 	case CONTENT_HISTORY:
@@ -91,7 +91,7 @@ static struct content minimal_content(enum content_kind kind)
 		break;
 	case CONTENT_ATTACHMENT_MOVED:
 		c.data = bytes_of(three_ids, 16);
-		/* fall through */
+		[[fallthrough]];
 	case CONTENT_ATTACHMENT_QUERY:
 	case CONTENT_ATTACHMENT_ANSWER:
 		c.ref.sender = 7;

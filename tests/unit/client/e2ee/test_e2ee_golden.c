@@ -261,7 +261,7 @@ static void test_content_matches_golden(void **state)
 			c.data = bytes_text("data");
 			c.version = 3;
 			c.hash = bytes_of(mids, sizeof mids);
-			/* fall through */
+			[[fallthrough]];
 		case CONTENT_DELETE:
 		case CONTENT_OPENED:
 			c.ref.sender = 7;
@@ -278,7 +278,7 @@ static void test_content_matches_golden(void **state)
 			break;
 		case CONTENT_GROUP_QUERY:
 			c.version = 3;
-			/* fall through */
+			[[fallthrough]];
 		case CONTENT_GROUP_ANSWER:
 			c.group = 0x8000000000000002;
 			if (kind == CONTENT_GROUP_ANSWER)
@@ -286,7 +286,7 @@ static void test_content_matches_golden(void **state)
 			break;
 		case CONTENT_SENDER_KEY:
 			c.recipient = bytes_text("fingerprint of 16...");
-			/* fall through */
+			[[fallthrough]];
 		case CONTENT_STATE:
 		case CONTENT_HISTORY:
 			c.data = bytes_text("data");
