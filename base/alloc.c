@@ -45,9 +45,10 @@ void *xcalloc(size_t n, size_t size)
 
 void *xrealloc(void *p, size_t n)
 {
-	p = realloc(p, n ? n : 1);
-	AN(p);
-	return p;
+	void *resized = realloc(p, n ? n : 1);
+
+	AN(resized);
+	return resized;
 }
 
 char *xstrdup(const char *s)
