@@ -134,8 +134,8 @@ build/release/obj/tests/unit/%.o: CFLAGS_release := -O0 -fstack-protector-strong
 ALL_CFLAGS = $(LANGUAGE) -fzero-init-padding-bits=all $(WARN) $(SYMBOLS) -fPIE $(CFLAGS_$(MODE)) \
 	$(CFLAGS)
 # A sanitizer needs its own compiler's runtime, and the loader would find the system's older one.
-LDFLAGS_asan := -Wl,-rpath,$(abspath $(dir $(shell $(CC) -print-file-name=libasan.so)))
-LDFLAGS_tsan := $(LDFLAGS_asan)
+LDFLAGS_asan = -Wl,-rpath,$(abspath $(dir $(shell $(CC) -print-file-name=libasan.so)))
+LDFLAGS_tsan = $(LDFLAGS_asan)
 ALL_LDFLAGS = -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
 	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS_$(MODE)) $(LDFLAGS)
 # The same objects go into the programs and into libquipu.so.
@@ -276,15 +276,17 @@ $(B)/torture-shim.so: tests/torture/shim.c | build/.setup
 # ---- Compilation; changing the flags rebuilds everything ---------------------------------
 
 $(shell mkdir -p $(B)/obj)
-FLAGS_NOW := $(CC) $(shell $(CC) -dumpversion) $(filter-out -Werror,$(ALL_CFLAGS)) $(PIC)
+FLAGS_NOW := $(CC) $(filter-out -Werror,$(ALL_CFLAGS)) $(PIC)
 ifneq ($(FLAGS_NOW),$(shell cat $(B)/obj/flags 2>/dev/null))
 $(shell printf '%s\n' '$(FLAGS_NOW)' > $(B)/obj/flags)
 endif
 
+SETUP = CC='$(lastword $(CC))' tools/dev/setup
+# After a failure, setup reports whether the cause is a PATH with an older compiler.
 $(B)/obj/%.o: %.c $(B)/obj/flags | build/.setup build/deps/.done
 	@mkdir -p $(@D)
 	$(if $(V),,@echo "  CC      $<")
-	$(Q)$(CC) $(ALL_CFLAGS) -c -o $@ $<
+	$(Q)$(CC) $(ALL_CFLAGS) -c -o $@ $< || { QUIPU_NO_SETUP=1 $(SETUP) build; exit 1; }
 
 build/fuzz/obj/%.o: %.c | build/.setup build/deps/.done setup-fuzz
 	@mkdir -p $(@D)
@@ -299,7 +301,7 @@ setup: build/.setup
 deps: build/deps/.done
 build/.setup: tools/dev/setup tools/dev/packages
 	@mkdir -p build
-	$(Q)CC='$(lastword $(CC))' tools/dev/setup build test
+	$(Q)$(SETUP) build test
 	@touch $@
 build/.setup-media: tools/dev/packages | build/.setup
 	$(Q)tools/dev/setup media-tools

@@ -3,11 +3,10 @@
  *
  * Each round depends on the previous one, so a single hash leaves most of the CPU's units idle.
  * OpenSSL has no public interface that interleaves hashes. It still computes those of long inputs,
- * and all hashes on other CPUs and with other compilers. */
+ * and all hashes on other CPUs. */
 #include "base/crypto/sha256_batch.h"
 
-/* Clang before version 19 cannot test for the SHA extensions. */
-#if defined(__x86_64__) && (!defined(__clang__) || __clang_major__ >= 19)
+#ifdef __x86_64__
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 

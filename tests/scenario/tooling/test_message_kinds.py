@@ -39,8 +39,9 @@ def test_new_kind_compiles_only_with_all_its_parts(work_dir, omitted):
         if name != omitted:
             text = text.replace(before, f"{line}\n{before}")
         write(work_dir / name, text)
-    result = run_in(work_dir, "cc", "-fsyntax-only", "-D_GNU_SOURCE", "-Werror=switch", "-I.",
-                    f"-I{ROOT}", f"-I{ROOT}/build/deps/include", "tools/quipu/app/view.c",
+    result = run_in(work_dir, *os.environ.get("CC", "gcc").split(), "-std=gnu23", "-fsyntax-only",
+                    "-D_GNU_SOURCE", "-Werror=switch", "-I.", f"-I{ROOT}",
+                    f"-I{ROOT}/build/deps/include", "tools/quipu/app/view.c",
                     ROOT / "client/timeline/model/kinds.c")
     assert (result.returncode == 0) == (omitted is None), result.stderr
 
