@@ -220,9 +220,14 @@ test('a reaction to my message notifies until its chat is opened', async ({ newU
   await alice.send(bob, 'Lunch?');
   const last = async () => (await bob.engine.getConversation({ conversation: alice.id })).last;
   await expect.poll(last, POLL).toBeTruthy();
-  await bob.engine.react({ message: (await last())!.id, emoji: '👍' });
   const shown = () => notificationsOf(alice.page);
-  await expect.poll(shown, POLL).toEqual([expect.stringMatching(/^Bob: .*reacted .*👍.*Lunch/)]);
+  // Listing without pauses overlaps with showing, which Chromium tolerates only under the app's lock.
+  await Promise.all([
+    expect
+      .poll(shown, { intervals: [0] })
+      .toEqual([expect.stringMatching(/^Bob: .*reacted .*👍.*Lunch/)]),
+    bob.engine.react({ message: (await last())!.id, emoji: '👍' }),
+  ]);
   await screenOf(alice.page).row('Bob').click();
   await expect.poll(shown, POLL).toEqual([]);
 });

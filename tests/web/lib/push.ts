@@ -14,7 +14,11 @@ import type { Settings } from './server';
 export const notificationsOf = (page: Page, profile = 'default') =>
   page.evaluate(async (profile) => {
     const registration = await navigator.serviceWorker.getRegistration(`notifications/${profile}/`);
-    const shown = (await registration?.getNotifications()) ?? [];
+    if (!registration) return [];
+    // See listNotifications() in client/web/app/pwa/push.ts.
+    const shown = await navigator.locks.request(registration.scope, () =>
+      registration.getNotifications(),
+    );
     return shown.map(({ title, body }) => `${title}: ${body}`.replace(/\p{Cf}/gu, '')).sort();
   }, profile);
 

@@ -4,7 +4,7 @@ import { lock, useRuntime } from '../engine/client';
 import { isAudioPlaying } from '../media/AudioPlayer';
 import { hasUnsavedWork } from '../media/parts';
 import { usePreferences } from '../preferences';
-import { findNotificationWorker } from '../pwa/push';
+import { listNotifications } from '../pwa/push';
 import { useVoiceNotes } from '../state/voiceNotes';
 
 const CHECK_MS = 5000;
@@ -37,8 +37,7 @@ function check(active: boolean) {
 
 /** Those of push messages have no content, and stay. */
 async function closeNotifications() {
-  const shown = (await (await findNotificationWorker())?.getNotifications()) ?? [];
-  for (const notification of shown) if (notification.data) notification.close();
+  for (const notification of await listNotifications()) if (notification.data) notification.close();
 }
 
 export function startAutomaticLock(): void {

@@ -12,7 +12,7 @@ import { openConversation, useView } from '../state/navigation';
 import { displayName, readPeer } from '../state/peers';
 import { isolate } from '../ui/text';
 import { notificationsEnabled } from './permission';
-import { findNotificationWorker } from './push';
+import { listNotifications, showNotification } from './push';
 
 const BURST_MAX = 5; // notifications for one batch of messages
 const NOTIFIED_OUTCOMES = ['ringing', 'missed', 'busy'];
@@ -73,7 +73,7 @@ async function notify(id: Id, messages: Message[], renotify = true) {
   const data: Subject = { conversation: id, message: message.id };
   const silent = !usePreferences.getState().sounds && message.call?.outcome !== 'ringing';
   const options = { icon: 'icon-192.png', tag: id, renotify, silent, data, ...content };
-  await (await findNotificationWorker())?.showNotification(title, options);
+  await showNotification(title, options);
 }
 
 async function notifyOfReaction(id: Id) {
@@ -96,20 +96,22 @@ async function notifyOfReaction(id: Id) {
   // Its own tag keeps it from replacing the notification of an unread message.
   const silent = !usePreferences.getState().sounds;
   const options = { icon: 'icon-192.png', tag: `${id}/reaction`, silent, body, data };
-  await (await findNotificationWorker())?.showNotification(title, options);
+  await showNotification(title, options);
 }
-
-const listShown = async () => (await (await findNotificationWorker())?.getNotifications()) ?? [];
 
 async function closeWhere(matches: (subject: Subject) => boolean) {
   if (!notificationsEnabled()) return;
-  for (const shown of await listShown()) if (matches(shown.data ?? {})) shown.close();
+  for (const shown of await listNotifications()) if (matches(shown.data ?? {})) shown.close();
 }
 
 /** Replaces the text in the notification of an edited message, without another alert. */
 async function showEdit(message: Message) {
   const { id, conversation } = message;
-  if ((await listShown()).some(({ tag, data }) => tag === conversation && data?.message === id))
+  if (
+    (await listNotifications()).some(
+      ({ tag, data }) => tag === conversation && data?.message === id,
+    )
+  )
     await notify(conversation, [message], false);
 }
 

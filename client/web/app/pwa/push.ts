@@ -18,10 +18,24 @@ const SCOPE = new URL(`notifications/${profile}/`, location.href).href;
 export const usePushState = create<'off' | 'on' | 'no-server' | 'failed'>(() => 'off');
 
 /** Returns the registration that shows this profile's notifications, if they are enabled. */
-export async function findNotificationWorker(): Promise<ServiceWorkerRegistration | undefined> {
+async function findNotificationWorker(): Promise<ServiceWorkerRegistration | undefined> {
   const registration = await navigator.serviceWorker?.getRegistration(SCOPE);
   return registration?.scope === SCOPE ? registration : undefined;
 }
+
+/**
+ * Chromium forgets a notification if the notifications are listed while it is being shown, and it
+ * can then be neither closed nor clicked. So these two functions and the worker share a lock.
+ */
+export const showNotification = (title: string, options: NotificationOptions) =>
+  navigator.locks.request(SCOPE, async () =>
+    (await findNotificationWorker())?.showNotification(title, options),
+  );
+export const listNotifications = () =>
+  navigator.locks.request(
+    SCOPE,
+    async () => (await (await findNotificationWorker())?.getNotifications()) ?? [],
+  );
 
 /**
  * The worker runs without the app, so its URL carries the translated texts. They must not contain a
@@ -48,7 +62,7 @@ async function registerWorker() {
 export async function removeNotificationWorker(): Promise<void> {
   const registration = await findNotificationWorker();
   if (!registration) return;
-  for (const notification of await registration.getNotifications()) notification.close();
+  for (const notification of await listNotifications()) notification.close();
   // This also ends the subscription (Push API, section 3.4.3).
   await registration.unregister();
   await navigator.clearAppBadge?.();

@@ -6,6 +6,7 @@ declare const self: ServiceWorkerGlobalScope;
 const settings = Object.fromEntries(new URL(self.location.href).searchParams);
 const APP = new URL('.', self.location.href).href;
 const APP_URL = settings.profile === 'default' ? APP : `${APP}?profile=${settings.profile}`;
+const LOCK_WAIT_MS = 1000;
 
 async function findWindows() {
   const profileOf = (url: string) => new URL(url).searchParams.get('profile') || 'default';
@@ -23,7 +24,10 @@ function show(kind: 'message' | 'call' | 'expired', renotify = true) {
     tag: kind,
     renotify,
   };
-  return self.registration.showNotification(settings.title, options);
+  const display = () => self.registration.showNotification(settings.title, options);
+  // See showNotification() in ../push.ts. A suspended page may never release the lock.
+  const signal = AbortSignal.timeout(LOCK_WAIT_MS);
+  return navigator.locks.request(self.registration.scope, { signal }, display).catch(display);
 }
 
 let lastId: unknown;
