@@ -220,14 +220,16 @@ test('a reaction to my message notifies until its chat is opened', async ({ newU
   await alice.send(bob, 'Lunch?');
   const last = async () => (await bob.engine.getConversation({ conversation: alice.id })).last;
   await expect.poll(last, POLL).toBeTruthy();
+  // Chromium forgets a notification that the app shows during one of these calls.
+  await alice.page.evaluate(async () => {
+    const worker = (await navigator.serviceWorker.getRegistration('notifications/default/'))!;
+    const list = () => navigator.locks.request(worker.scope, () => worker.getNotifications());
+    const repeat = () => void list().then((shown) => shown.length || repeat());
+    repeat();
+  });
+  await bob.engine.react({ message: (await last())!.id, emoji: '👍' });
   const shown = () => notificationsOf(alice.page);
-  // Listing without pauses overlaps with showing, which Chromium tolerates only under the app's lock.
-  await Promise.all([
-    expect
-      .poll(shown, { intervals: [0] })
-      .toEqual([expect.stringMatching(/^Bob: .*reacted .*👍.*Lunch/)]),
-    bob.engine.react({ message: (await last())!.id, emoji: '👍' }),
-  ]);
+  await expect.poll(shown, POLL).toEqual([expect.stringMatching(/^Bob: .*reacted .*👍.*Lunch/)]);
   await screenOf(alice.page).row('Bob').click();
   await expect.poll(shown, POLL).toEqual([]);
 });
