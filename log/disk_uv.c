@@ -378,6 +378,7 @@ static int uv_list(struct disk *d, const char *dir,
 
 		if (!rv)
 			cb(arg, names[i],
+			   /* NOLINTNEXTLINE(*.StdCLibraryFunctions): dirfd() cannot fail */
 			   !fstatat(dirfd(dp), names[i], &st, 0) && S_ISDIR(st.st_mode));
 		free(names[i]);
 	}

@@ -2,6 +2,7 @@
  * socket and transfers data with curl_easy_send() and curl_easy_recv(). */
 #include "client/uv/conn.h"
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "client/uv/http_pool.h"
 
 #include <poll.h>
@@ -91,6 +92,7 @@ static CURLcode send_chunk(struct client_conn *c)
 		c->sending = c->queued;
 		buf_init(&c->queued);
 	}
+	AN(c->sending.data);
 	n = c->sending.len - c->sent;
 	result = curl_easy_send(c->transfer.easy, c->sending.data + c->sent,
 				n < CHUNK_SIZE ? n : CHUNK_SIZE, &sent);

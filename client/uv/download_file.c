@@ -190,7 +190,7 @@ void download_file_close(struct download_file *file)
 {
 	if (!file)
 		return;
-	if (file->partial)
+	if (file->partial && file->dir_fd >= 0)
 		unlinkat(file->dir_fd, file->part_name, 0);
 	if (file->fd >= 0)
 		close(file->fd);

@@ -62,6 +62,7 @@ void file_directory_release(struct file_directory *d)
 
 	if (entries) {
 		for (const struct dirent *entry; (entry = readdir(entries));)
+			/* NOLINTNEXTLINE(*.StdCLibraryFunctions): dirfd() cannot fail */
 			unlinkat(dirfd(entries), entry->d_name, 0);
 		closedir(entries);
 		rmdir(d->path);

@@ -254,7 +254,7 @@ static void run_close(struct upload *u)
 	 * upload. */
 	if (u->remove_file && u->fd >= 0)
 		unlinkat(u->workers->staging, u->name, 0);
-	else if (!u->status)
+	else if (!u->status && u->fd >= 0)
 		save_offset(u, u->offset); /* on failure, the older offset stays */
 	if (u->fd >= 0)
 		close(u->fd);

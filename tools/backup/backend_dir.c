@@ -47,6 +47,7 @@ static int list_below(struct backup_backend *b, const char *prefix, backup_list_
 		struct stat st;
 
 		if (is_backup_directory(path) &&
+		    /* NOLINTNEXTLINE(*.StdCLibraryFunctions): dirfd() cannot fail */
 		    !fstatat(dirfd(d), de->d_name, &st, AT_SYMLINK_NOFOLLOW) && S_ISDIR(st.st_mode))
 			rv = list_below(b, below, cb, arg, e);
 		else if (!file_is_volume_metadata(de->d_name))

@@ -420,7 +420,7 @@ static int process_call(const struct cli_call *call, const struct scan *scan, vo
 
 	if (scan->error)
 		return reject_option(scan);
-	if (scan->misplaced)
+	if (command && scan->misplaced)
 		return reject_misplaced_option(scan->misplaced);
 	if (needs_command && call->argc > 0)
 		return reject_command(call->argv[0]);

@@ -132,7 +132,7 @@ static int measure_reconnect(const struct options *o, struct report *r,
 	uint64_t begin_us = bench_now_us();
 
 	log_progress(o, "idle: restarting the gateways");
-	if (system(o->restart)) /* NOLINT(cert-env33-c): the option is a shell command */
+	if (system(o->restart)) /* the option is a shell command */
 		return err_set(e, ERR_UNAVAILABLE, "restart command \"%s\" failed", o->restart);
 	if (wait_for_counts(o, children, n_children, (struct client_counts){ n, n }, e))
 		return e->code;

@@ -362,7 +362,7 @@ static void dump_batch(struct dump *d, const char *file, uint64_t at, const uint
 		cmd = cursor_lv(&c, CMD_MAX, &len);
 		if (len && cmd[0] == CMD_OPERATION)
 			dump_operation(d, file, at + (uint64_t)(cmd - p), cmd, len);
-		else if (cmd)
+		else if (!c.bad)
 			dump_command(d, file, at + (uint64_t)(cmd - p), cmd, len);
 	}
 	if (!cursor_done(&c))

@@ -134,6 +134,7 @@ static int load_shards(struct history *s, json_t *file, struct err *e)
 	if (strcmp(hex, hex_encode(cluster, s->cluster, sizeof s->cluster)))
 		return err_set(e, ERR_FORMAT, "the trust file is of another cluster");
 	history_extend(s, (uint32_t)json_array_size(shards));
+	AN(s->shards);
 	json_array_foreach(shards, i, o)
 		if (!json_is_null(o) && load_shard(&s->shards[i], o, e))
 			return err_wrap(e, "shard %zu", i);

@@ -203,6 +203,7 @@ int outbox_cancel(struct app *a, uint64_t conversation, const char *prefix)
 	if (!rv && c.awaited.len)
 		rv = app_try_sync(a);
 	a->on_event = NULL;
+	a->arg = NULL;
 	if (c.too_late)
 		app_notice(a,
 			   "%" PRIu64 " message(s) had already been sent; texts among them are "
