@@ -206,7 +206,8 @@ test('the number is changed, and the account is deleted', async ({ server, newUs
   await expect(confirm).toBeDisabled();
   await page.getByLabel('I understand that this cannot be undone').check();
   await checkScreen(page, 'settings-delete-account');
-  await confirm.click();
+  // Chromium never closes a context whose page is in the middle of the reload.
+  await Promise.all([page.waitForEvent('load'), confirm.click()]);
   await expect(page.getByRole('heading', { name: 'Welcome to Quipu' })).toBeVisible();
   await expect.poll(found, POLL).toEqual([null, null]);
 });

@@ -461,7 +461,9 @@ test('leaving the chat or a call pauses a recording, and keeps the voice note', 
     alice.page.on('dialog', (dialog) => dialog.dismiss());
     await button(alice.page, 'Settings').click();
     await button(alice.page, 'Log out').click();
+    const reloaded = alice.page.waitForEvent('load');
     await button(alice.page.getByRole('dialog'), 'Log out').click();
+    await reloaded;
     await expect(alice.page.getByRole('heading', { name: 'Welcome to Quipu' })).toBeVisible();
   });
 });
