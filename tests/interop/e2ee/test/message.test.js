@@ -25,7 +25,7 @@ test('content of every kind matches the golden vectors', () => {
     version: BigInt, hash: fromHex, tableKey: fromHex, recipient: fromHex,
   };
   const all = golden('content');
-  assert.equal(all.length, 18);
+  assert.equal(all.length, 19);
   for (const { cbor, ...expected } of all) {
     const content = Object.fromEntries(Object.entries(expected)
       .map(([name, value]) => [name, converters[name]?.(value) ?? value]));
