@@ -60,7 +60,8 @@ static void decode_file(struct cursor *c, struct pending_upload_file *f)
 	struct fields m = fields_begin(c);
 
 	fields_require(&m, 1);
-	attachment_decode(c, &f->attachment);
+	if (!attachment_decode(c, &f->attachment))
+		c->bad = true; /* storing the row again would drop the unknown fields */
 	fields_require(&m, 2);
 	f->created = fields_uint(&m, 1);
 	fields_require(&m, 3);

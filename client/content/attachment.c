@@ -74,9 +74,10 @@ static struct bytes require_nonempty(struct fields *f, struct bytes s)
 		f->c->bad = true;
 	return s;
 }
-void attachment_decode(struct cursor *c, struct attachment *a)
+bool attachment_decode(struct cursor *c, struct attachment *a)
 {
 	struct fields f = fields_begin(c);
+	bool complete;
 
 	memset(a, 0, sizeof *a);
 	fields_require(&f, 1);
@@ -101,9 +102,10 @@ void attachment_decode(struct cursor *c, struct attachment *a)
 		a->blurhash = require_nonempty(&f, fields_text(&f, ATTACHMENT_BLURHASH_MAX));
 	if (fields_take(&f, 11))
 		a->thumb = require_nonempty(&f, fields_bytes(&f, ATTACHMENT_THUMB_MAX));
-	fields_skip_rest(&f, 11);
+	complete = fields_skip_rest(&f, 11).len == 0;
 	if (!c->bad && validation_error(a))
 		c->bad = true;
+	return complete;
 }
 
 /* ---- sizes */

@@ -56,8 +56,9 @@ static inline bool attachment_has_type(const struct attachment *a, const char *p
 /* Appends the encoded pointer. `a` must have passed attachment_check(). */
 void attachment_encode(struct buf *b, const struct attachment *a);
 
-/* Decodes a pointer, whose ranges then point into the input. Sets c->bad if it is invalid. */
-void attachment_decode(struct cursor *c, struct attachment *a);
+/* Decodes a pointer, whose ranges then point into the input. Sets c->bad if it is invalid.
+ * Returns false if it has skipped fields of a later version. */
+bool attachment_decode(struct cursor *c, struct attachment *a);
 
 /* ---- sizes */
 
