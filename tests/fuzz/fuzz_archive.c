@@ -32,7 +32,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	buf_clear(&header);
 	archive_encode_header(&h, &header);
-	AN(header.len == size - cursor_left(&c) && memcmp(header.data, data, header.len) == 0);
+	if (data[0] == header.data[0])
+		AN(header.len == size - cursor_left(&c) && !memcmp(header.data, data, header.len));
+	else /* the map has fields of a later version, which follow the known ones */
+		AN(memmem(data + 1, size - cursor_left(&c) - 1, header.data + 1, header.len - 1));
 	if (archive_unpack(bytes_of(c.p, cursor_left(&c)), &records) == 0)
 		check_repacking(&records);
 	return 0;
