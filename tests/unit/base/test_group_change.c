@@ -362,7 +362,7 @@ static size_t count_authentic(const struct groupchange *c, size_t n)
 {
 	static struct groupchange_cache cache;
 	struct buf encoded[CHAIN_MAX] = { 0 };
-	struct bytes changes[CHAIN_MAX];
+	struct bytes changes[CHAIN_MAX] = {};
 	size_t authentic;
 
 	for (size_t i = 0; i < n; i++) {
