@@ -154,19 +154,25 @@ static void eviction_does_not_end_a_revocation(void **state)
 	assert_string_equal(inject(&w), "");
 }
 
+/* Alice uses `frozen` from now on. The caller releases it. */
+static void withhold_list(struct keylog_model *frozen)
+{
+	fixture_link_device(&f, LAPTOP, OWNER);
+	assert_true(alice_shares_key_with(OWNER));
+	keylog_model_copy(frozen, &f.key_log);
+	remove_laptop_secretly();
+	alice->key_log = frozen;
+	append(make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE));
+	assert_false(alice_shares_key_with(OWNER));
+	assert_true(alice_shares_key_with(MEMBER));
+}
+
 static void withheld_list_stops_the_keys(void **state)
 {
 	struct keylog_model frozen;
 
 	(void)state;
-	fixture_link_device(&f, LAPTOP, OWNER);
-	assert_true(alice_shares_key_with(OWNER));
-	keylog_model_copy(&frozen, &f.key_log);
-	remove_laptop_secretly();
-	alice->key_log = &frozen;
-	append(make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE));
-	assert_false(alice_shares_key_with(OWNER));
-	assert_true(alice_shares_key_with(MEMBER));
+	withhold_list(&frozen);
 	keylog_model_release(&frozen);
 }
 
@@ -567,10 +573,11 @@ static void refused_list_keeps_neither_a_removed_device_writing_nor_its_user_fro
 static void withheld_list_stops_the_keys_after_a_restart(void **state)
 {
 	const struct sessions_peer *owner;
+	struct keylog_model frozen;
 	uint64_t entry;
 
 	(void)state;
-	withheld_list_stops_the_keys(NULL);
+	withhold_list(&frozen);
 	fixture_crash_device(&f, ALICE, SIZE_MAX);
 	AZ(sessions_send(alice->sessions, f.devices[OWNER].account,
 			 &(struct content){ .kind = CONTENT_GROUP_ANSWER, .group = f.group }, 0,
@@ -578,6 +585,7 @@ static void withheld_list_stops_the_keys_after_a_restart(void **state)
 	fixture_advance_ms(&f, 1000);
 	owner = peers_find(alice->sessions, f.devices[OWNER].account);
 	assert_false(sessions_group_has_member(alice->sessions, f.group, owner->account));
+	keylog_model_release(&frozen);
 }
 
 static void removing_a_device_revokes_the_links_of_its_account(void **state)
