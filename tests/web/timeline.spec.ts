@@ -2,6 +2,7 @@
 import type { Locator, Page } from '@playwright/test';
 import { appOf, checkScreen, expect, introduce, PHONE, test, type Device } from './lib';
 import { message, timeline as log, write } from './lib';
+import { screenOf } from './lib/chats';
 
 const input = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
 const button = (scope: Page | Locator, name: string) =>
@@ -42,6 +43,8 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
     await write(a, question);
     await expect(input(a)).toHaveValue('');
     await expect(message(a, question).getByRole('img', { name: 'Delivered' })).toBeVisible();
+    // The receipt can precede the page's update, and a message to an open chat gets no marker.
+    await expect(screenOf(b).row('Alice')).toContainText(question);
     await bob.openChat(alice);
     await expect(log(b).getByText('1 unread message')).toBeVisible();
     await expect(log(b).getByText('Today')).toBeVisible();
