@@ -1,15 +1,18 @@
 // The core flow, entirely through the user interface. It runs in Chromium and in Firefox.
+// In Firefox, fill() assigns the value by script, which React ignores, so these tests press keys.
 import type { Page } from '@playwright/test';
 import { expect, message, PHOTOS, test, timeline, type Device, write } from './lib';
 
 async function register({ page, server }: Device, name: string): Promise<string> {
   const number = server.newNumber();
   await page.getByRole('button', { name: 'Continue with phone number' }).click();
-  await page.getByRole('textbox', { name: 'Phone number' }).fill(number);
+  await page.getByRole('textbox', { name: 'Phone number' }).pressSequentially(number);
   await page.getByRole('button', { name: 'Send code' }).click();
-  await page.getByRole('textbox', { name: 'Your name' }).fill(name);
+  await page.getByRole('textbox', { name: 'Your name' }).pressSequentially(name);
   await page.getByRole('button', { name: 'Next' }).click();
-  await page.getByRole('textbox', { name: /code/i }).fill(await server.smsCode(number));
+  await page
+    .getByRole('textbox', { name: /code/i })
+    .pressSequentially(await server.smsCode(number));
   // The offers of a PIN, a backup and notifications.
   await expect(async () => {
     const decline = page.getByRole('button', { name: 'Not now' });
@@ -54,7 +57,7 @@ test('two people register, find each other and exchange text and a photo', async
 
   await test.step('Alice finds Bob and writes', async () => {
     await alice.getByRole('button', { name: 'New chat' }).click();
-    await alice.getByRole('searchbox').fill(bobNumber);
+    await alice.getByRole('searchbox').pressSequentially(bobNumber);
     await alice.getByRole('searchbox').press('Enter');
     await write(alice, 'Hello, Bob');
     await expect(ticks('Hello, Bob', /^(Sent|Delivered)$/)).toBeVisible();

@@ -17,6 +17,9 @@ export const message = (page: Page, text: string | RegExp) =>
 /** Sends a message through the composer of the open chat. */
 export async function write(page: Page, text: string): Promise<void> {
   const composer = page.getByRole('textbox', { name: 'Message', exact: true });
-  await composer.fill(text);
+  // See core.spec.ts.
+  if (page.context().browser()?.browserType().name() === 'firefox')
+    await composer.pressSequentially(text);
+  else await composer.fill(text);
   await composer.press('Enter');
 }
