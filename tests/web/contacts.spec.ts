@@ -230,6 +230,13 @@ test('a reaction to my message notifies until its chat is opened', async ({ newU
   await bob.engine.react({ message: (await last())!.id, emoji: '👍' });
   const shown = () => notificationsOf(alice.page);
   await expect.poll(shown, POLL).toEqual([expect.stringMatching(/^Bob: .*reacted .*👍.*Lunch/)]);
+  // This stands for a suspended tab, which never releases the lock.
+  const worker = await alice.page.evaluateHandle(async () => {
+    const worker = (await navigator.serviceWorker.getRegistration('notifications/default/'))!;
+    await new Promise((held) => navigator.locks.request(worker.scope, () => new Promise(() => held(null))));
+    return worker;
+  });
   await screenOf(alice.page).row('Bob').click();
-  await expect.poll(shown, POLL).toEqual([]);
+  const count = () => worker.evaluate(async (worker) => (await worker.getNotifications()).length);
+  await expect.poll(count, POLL).toBe(0);
 });

@@ -15,7 +15,7 @@ export const notificationsOf = (page: Page, profile = 'default') =>
   page.evaluate(async (profile) => {
     const registration = await navigator.serviceWorker.getRegistration(`notifications/${profile}/`);
     if (!registration) return [];
-    // See listNotifications() in client/web/app/pwa/push.ts.
+    // See withLock() in client/web/app/pwa/push.ts.
     const shown = await navigator.locks.request(registration.scope, () =>
       registration.getNotifications(),
     );

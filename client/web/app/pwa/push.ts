@@ -13,6 +13,7 @@ import { notificationsEnabled, useNotificationPermission } from './permission';
 import { request } from './rest';
 
 const SCOPE = new URL(`notifications/${profile}/`, location.href).href;
+const LOCK_WAIT_MS = 1000;
 
 /** "no-server": the server has no VAPID key. "failed": retried after the next reconnection. */
 export const usePushState = create<'off' | 'on' | 'no-server' | 'failed'>(() => 'off');
@@ -25,17 +26,20 @@ async function findNotificationWorker(): Promise<ServiceWorkerRegistration | und
 
 /**
  * Chromium forgets a notification if the notifications are listed while it is being shown, and it
- * can then be neither closed nor clicked. So these two functions and the worker share a lock.
+ * can then be neither closed nor clicked. So all tabs and the worker share a lock. A suspended tab
+ * may never release it.
  */
+function withLock<T>(action: () => Promise<T>): Promise<T> {
+  const signal = AbortSignal.timeout(LOCK_WAIT_MS);
+  return navigator.locks
+    .request(SCOPE, { signal }, action)
+    .catch((error) => (signal.aborted ? action() : Promise.reject(error)));
+}
+
 export const showNotification = (title: string, options: NotificationOptions) =>
-  navigator.locks.request(SCOPE, async () =>
-    (await findNotificationWorker())?.showNotification(title, options),
-  );
+  withLock(async () => (await findNotificationWorker())?.showNotification(title, options));
 export const listNotifications = () =>
-  navigator.locks.request(
-    SCOPE,
-    async () => (await (await findNotificationWorker())?.getNotifications()) ?? [],
-  );
+  withLock(async () => (await (await findNotificationWorker())?.getNotifications()) ?? []);
 
 /**
  * The worker runs without the app, so its URL carries the translated texts. They must not contain a

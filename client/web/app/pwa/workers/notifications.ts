@@ -25,7 +25,7 @@ function show(kind: 'message' | 'call' | 'expired', renotify = true) {
     renotify,
   };
   const display = () => self.registration.showNotification(settings.title, options);
-  // See showNotification() in ../push.ts. A suspended page may never release the lock.
+  // See withLock() in ../push.ts.
   const signal = AbortSignal.timeout(LOCK_WAIT_MS);
   return navigator.locks.request(self.registration.scope, { signal }, display).catch(display);
 }
