@@ -77,6 +77,8 @@ static const char timeline_tables[] =
 	"CREATE TABLE resend_floors(conversation INT, account INT, change INT,"
 	" PRIMARY KEY(conversation, account)) WITHOUT ROWID;"
 	"CREATE INDEX resend_floors_age ON resend_floors(conversation, change);"
+	"CREATE TABLE lost_admissions(conversation INTEGER PRIMARY KEY, original INT, replay INT,"
+	" id_end INT);"
 	"CREATE TABLE timeline_counters(id INTEGER PRIMARY KEY, value INT);"
 	"CREATE TABLE consumers(name BLOB PRIMARY KEY, position INT) WITHOUT ROWID;";
 

@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-#define DB_SCHEMA_VERSION 25 /* stored as SQLite's user_version */
+#define DB_SCHEMA_VERSION 26 /* stored as SQLite's user_version */
 
 extern const char *const db_schema[]; /* ends with NULL */
 

@@ -1,5 +1,5 @@
-/* Fuzzes the chunks in which a device sends its history to another one. The header must re-encode
- * to the same bytes, and the records must survive being packed again. */
+/* Fuzzes the chunks in which a device sends its history to another one. The known fields of the
+ * header must re-encode to the same bytes, and the records must survive being packed again. */
 #include "base/assert.h"
 #include "client/content/archive.h"
 

@@ -134,7 +134,6 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 		return false;
 	if (known && !(stored.flags & ROW_UNPLACED)) {
 		set_place(row, stored.lamport, stored.time_ms, stored.inbox);
-		row->flags |= stored.flags & ROW_LOST_ADMISSION;
 	} else {
 		row->position = msgrow_last_position(q, c->group) + 1;
 		row->lamport = row->position >> 8;

@@ -370,21 +370,25 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 /* The new member must not get these messages, because a faked restore would otherwise give it
  * those from before its admission. A message that was queued after the change had been applied here
  * has not missed it, and one that precedes the original was not meant for it. */
-void resend_on_lost_admission(struct quipu *q, struct msgrow *change, uint64_t lamport)
+void resend_on_lost_admission(struct quipu *q, const struct msgrow *change, uint64_t lamport)
 {
 	bool applied = change->id && change->lane != LANE_HIDDEN && !(change->flags & ROW_IMPORTED);
 	uint64_t original = change->flags & ROW_UNPLACED ? 0 : change->lamport;
+	uint64_t id_end = applied ? change->id : (uint64_t)INT64_MAX;
 	struct msgrow row = { .settled = counter_get(q, COUNTER_CHECKED) };
 
-	if (change->flags & ROW_UNPLACED)
-		change->flags |= ROW_LOST_ADMISSION;
+	/* For the acknowledgements that arrive later. Changes are replayed in order, so the bounds of
+	 * a group's last one suffice. */
+	db_exec(q->db,
+		"REPLACE INTO lost_admissions SELECT id, ?, ?, ? FROM conversations"
+		" WHERE id = ? AND (n_pending OR sent_position)",
+		"iiii", original, lamport, id_end, change->conversation);
 	while (msgrow_get(q,
 			  db_scalar(q->db,
 				    "SELECT id" SENT_SINCE " AND conversation = ? AND flags & ?"
 				    " AND lamport > ? AND lamport < ? AND +id < ? ORDER BY settled",
 				    "iiiiii", row.settled + 1, change->conversation,
-				    ROW_AFTER_RESTORE, original, lamport,
-				    applied ? change->id : (uint64_t)INT64_MAX),
+				    ROW_AFTER_RESTORE, original, lamport, id_end),
 			  &row))
 		if (!is_withdrawn(q, &row))
 			mark_not_resent(q, &row);
@@ -396,12 +400,10 @@ void resend_on_acknowledged(struct quipu *q, struct msgrow *row)
 	if (!sessions_is_after_restore(q->sessions))
 		return;
 	row->flags |= ROW_AFTER_RESTORE;
-	if (is_group_id(row->conversation) &&
-	    db_scalar(q->db,
-		      "SELECT 1 FROM messages INDEXED BY messages_conversation"
-		      " WHERE conversation = ? AND lane IN (?, ?) AND position > ? AND flags & ?",
-		      "iiiii", row->conversation, LANE_VISIBLE, LANE_HIDDEN, row->position,
-		      ROW_LOST_ADMISSION))
+	if (db_scalar(q->db,
+		      "SELECT 1 FROM lost_admissions WHERE conversation = ?1"
+		      " AND ?2 > original AND ?2 < replay AND ?3 < id_end",
+		      "iii", row->conversation, row->lamport, row->id))
 		snprintf(row->problem, sizeof row->problem, "not-resent");
 }
 

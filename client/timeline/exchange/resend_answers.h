@@ -19,9 +19,8 @@ void resend_send_answers(struct quipu *q);
 /* Resends what this device has sent since a time of the server, which may have lost it. */
 void resend_on_restore(struct quipu *q, uint64_t since_ms);
 /* Marks as `not-resent` the messages that have missed a new member, because they preceded the
- * replay of its admission at `lamport`. `change` is the admission's row, or a new one. If it is
- * unplaced, it gets a flag, which the caller stores. */
-void resend_on_lost_admission(struct quipu *q, struct msgrow *change, uint64_t lamport);
+ * replay of its admission at `lamport`. `change` is the admission's row, or a new one. */
+void resend_on_lost_admission(struct quipu *q, const struct msgrow *change, uint64_t lamport);
 /* Updates the flags and the problem of a row that has got its timestamp. The caller stores it. */
 void resend_on_acknowledged(struct quipu *q, struct msgrow *row);
 /* Returns true while the conversation's new messages would overtake those. */

@@ -100,8 +100,7 @@ enum row_flag {
 	/* This device got its acknowledgement soon after a restore. It may thus have arrived twice,
 	 * or have preceded a lost change of its group. */
 	ROW_AFTER_RESTORE = 4194304,
-	ROW_LOST_ADMISSION = 8388608, /* a group change that has the place of its replay */
-	ROW_PLAYED = 16777216,	      /* see quipu_mark_played(); a view-once message was opened */
+	ROW_PLAYED = 16777216, /* see quipu_mark_played(); a view-once message was opened */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */

@@ -893,26 +893,58 @@ static void replayed_admission_marks_a_message_although_it_was_imported(void **s
 	assert_string_equal(row_of(id).problem, "not-resent");
 }
 
+static void acknowledge_at(uint64_t id, uint64_t lamport)
+{
+	struct client_settled d = { .to = GROUP, .outcome = CLIENT_ACKED, .lamport = lamport };
+
+	runtime_fixture_advance(&f, 0);
+	d.id = row_of(id).seq;
+	memcpy(d.mid, row_of(id).mid, sizeof d.mid);
+	runtime_fixture_engine_event(
+		&f, &(struct delivery_event){ .type = DELIVERY_EV_SETTLED, .settled = &d });
+}
+
 static void replayed_admission_marks_a_message_whose_acknowledgement_is_late(void **state)
 {
 	(void)state;
 	follow_restore();
-	for (uint64_t verified = 0; verified < 2; verified++) {
-		uint64_t id = runtime_fixture_send(&f, GROUP, "x");
-		struct client_settled d = { .to = GROUP,
-					    .outcome = CLIENT_ACKED,
-					    .lamport = ++f.lamport };
+	for (uint64_t i = 0; i < 4; i++) {
+		bool verified = i & 1, first_notice_has_arrived = i & 2;
+		struct groupchange c;
+		uint64_t id, lamport;
 
-		deliver_notice(GROUPCHANGE_ADD, BOB + verified, CLIENT_RECORD_REPLAYED);
+		sign_next_change(&c, GROUPCHANGE_ADD, BOB + i);
+		if (first_notice_has_arrived)
+			deliver_change(&c, 0);
+		id = runtime_fixture_send(&f, GROUP, "x");
+		lamport = ++f.lamport;
+		deliver_change(&c, CLIENT_RECORD_REPLAYED);
 		if (verified)
-			change_group(GROUPCHANGE_ADD, BOB + verified);
-		runtime_fixture_advance(&f, 0);
-		d.id = row_of(id).seq;
-		memcpy(d.mid, row_of(id).mid, sizeof d.mid);
-		runtime_fixture_engine_event(
-			&f, &(struct delivery_event){ .type = DELIVERY_EV_SETTLED, .settled = &d });
+			change_group(GROUPCHANGE_ADD, BOB + i);
+		acknowledge_at(id, lamport);
 		assert_string_equal(row_of(id).problem, "not-resent");
 	}
+}
+
+static void late_acknowledgement_marks_no_message_that_has_reached_the_new_member(void **state)
+{
+	const struct groupchange *admission;
+	uint64_t id, lamport;
+
+	(void)state;
+	follow_restore();
+	id = runtime_fixture_send(&f, GROUP, "stored after the replay");
+	deliver_notice(GROUPCHANGE_ADD, BOB, CLIENT_RECORD_REPLAYED);
+	acknowledge_at(id, ++f.lamport);
+	assert_string_equal(row_of(id).problem, "");
+
+	admission = deliver_notice(GROUPCHANGE_ADD, BOB + 1, 0);
+	change_group(GROUPCHANGE_ADD, BOB + 1);
+	id = runtime_fixture_send(&f, GROUP, "queued after the change was applied");
+	lamport = ++f.lamport;
+	deliver_change(admission, CLIENT_RECORD_REPLAYED);
+	acknowledge_at(id, lamport);
+	assert_string_equal(row_of(id).problem, "");
 }
 
 /* Delivers a message twice, first undecryptably. Returns true if it has the second timestamp. */
@@ -1130,6 +1162,7 @@ int main(void)
 		T(replayed_admission_marks_a_message_although_it_was_imported),
 		T(other_changes_after_a_restore_mark_no_message),
 		T(replayed_admission_marks_a_message_whose_acknowledgement_is_late),
+		T(late_acknowledgement_marks_no_message_that_has_reached_the_new_member),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
 		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
 		T(erased_message_never_reappears_through_an_answer_after_a_restore),
