@@ -233,7 +233,9 @@ test('a reaction to my message notifies until its chat is opened', async ({ newU
   // This stands for a suspended tab, which never releases the lock.
   const worker = await alice.page.evaluateHandle(async () => {
     const worker = (await navigator.serviceWorker.getRegistration('notifications/default/'))!;
-    await new Promise((held) => navigator.locks.request(worker.scope, () => new Promise(() => held(null))));
+    await new Promise((held) =>
+      navigator.locks.request(worker.scope, () => new Promise(() => held(null))),
+    );
     return worker;
   });
   await screenOf(alice.page).row('Bob').click();

@@ -377,12 +377,15 @@ void resend_on_lost_admission(struct quipu *q, const struct msgrow *change, uint
 	uint64_t id_end = applied ? change->id : (uint64_t)INT64_MAX;
 	struct msgrow row = { .settled = counter_get(q, COUNTER_CHECKED) };
 
-	/* For the acknowledgements that arrive later. Changes are replayed in order, so the bounds of
-	 * a group's last one suffice. */
+	/* For the acknowledgements that are outstanding. A further notice only widens the bounds. */
 	db_exec(q->db,
-		"REPLACE INTO lost_admissions SELECT id, ?, ?, ? FROM conversations"
-		" WHERE id = ? AND (n_pending OR sent_position)",
-		"iiii", original, lamport, id_end, change->conversation);
+		"INSERT INTO lost_admissions SELECT conversation, ?, ?, ?"
+		" FROM messages INDEXED BY messages_conversation"
+		" WHERE conversation = ? AND lane IN (?, ?) AND position >= ? LIMIT 1"
+		" ON CONFLICT DO UPDATE SET original = min(original, excluded.original),"
+		" replay = max(replay, excluded.replay), id_end = max(id_end, excluded.id_end)",
+		"iiiiiii", original, min_u64(lamport, LAMPORT_MAX), id_end, change->conversation,
+		LANE_VISIBLE, LANE_CONTROL, POSITION_PENDING);
 	while (msgrow_get(q,
 			  db_scalar(q->db,
 				    "SELECT id" SENT_SINCE " AND conversation = ? AND flags & ?"
@@ -400,9 +403,12 @@ void resend_on_acknowledged(struct quipu *q, struct msgrow *row)
 	if (!sessions_is_after_restore(q->sessions))
 		return;
 	row->flags |= ROW_AFTER_RESTORE;
+	/* A group's messages are stored in order, so no later one precedes this replay either. */
+	db_exec(q->db, "DELETE FROM lost_admissions WHERE conversation = ? AND replay <= ?", "ii",
+		row->conversation, row->lamport);
 	if (db_scalar(q->db,
-		      "SELECT 1 FROM lost_admissions WHERE conversation = ?1"
-		      " AND ?2 > original AND ?2 < replay AND ?3 < id_end",
+		      "SELECT 1 FROM lost_admissions"
+		      " WHERE conversation = ? AND original < ? AND id_end > ?",
 		      "iii", row->conversation, row->lamport, row->id))
 		snprintf(row->problem, sizeof row->problem, "not-resent");
 }

@@ -926,6 +926,20 @@ static void replayed_admission_marks_a_message_whose_acknowledgement_is_late(voi
 	}
 }
 
+static void second_replay_keeps_the_bounds_for_a_late_acknowledgement(void **state)
+{
+	uint64_t id, lamport;
+
+	(void)state;
+	follow_restore();
+	id = runtime_fixture_send(&f, GROUP, "x");
+	lamport = ++f.lamport;
+	deliver_change(deliver_notice(GROUPCHANGE_ADD, BOB, CLIENT_RECORD_REPLAYED),
+		       CLIENT_RECORD_REPLAYED);
+	acknowledge_at(id, lamport);
+	assert_string_equal(row_of(id).problem, "not-resent");
+}
+
 static void late_acknowledgement_marks_no_message_that_has_reached_the_new_member(void **state)
 {
 	const struct groupchange *admission;
@@ -1162,6 +1176,7 @@ int main(void)
 		T(replayed_admission_marks_a_message_although_it_was_imported),
 		T(other_changes_after_a_restore_mark_no_message),
 		T(replayed_admission_marks_a_message_whose_acknowledgement_is_late),
+		T(second_replay_keeps_the_bounds_for_a_late_acknowledgement),
 		T(late_acknowledgement_marks_no_message_that_has_reached_the_new_member),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
 		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
