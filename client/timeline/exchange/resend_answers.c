@@ -377,7 +377,7 @@ void resend_on_lost_admission(struct quipu *q, const struct msgrow *change, uint
 	uint64_t id_end = applied ? change->id : (uint64_t)INT64_MAX;
 	struct msgrow row = { .settled = counter_get(q, COUNTER_CHECKED) };
 
-	/* For the acknowledgements that are outstanding. A further notice only widens the bounds. */
+	/* For outstanding acknowledgements. A further notice only widens the bounds. */
 	db_exec(q->db,
 		"INSERT INTO lost_admissions SELECT conversation, ?, ?, ?"
 		" FROM messages INDEXED BY messages_conversation"
