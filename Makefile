@@ -1,5 +1,6 @@
 # Building and running:
 #   make                install dependencies and build everything into build/release
+#   make toolchain      install GCC and Node.js into DIR/bin, if the system's are too old
 #   make web            build only the web app, into build/web
 #   make run            start a single node on 127.0.0.1:8080, with two users and an auditor
 #   make web-dev        serve the web app in front of that node, and reload it on save
@@ -297,6 +298,9 @@ build/fuzz/obj/%.o: %.c | build/.setup build/deps/.done setup-fuzz
 
 # ---- Dependencies ------------------------------------------------------------------------
 
+.PHONY: toolchain
+toolchain:
+	$(Q)tools/dev/toolchain $(DIR)
 setup: build/.setup
 deps: build/deps/.done
 build/.setup: tools/dev/setup tools/dev/packages

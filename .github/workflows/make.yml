@@ -32,7 +32,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: tools/dev/toolchain /opt/toolchain && echo /opt/toolchain/bin >>"$GITHUB_PATH"
+      - run: make toolchain DIR=/usr/local
       - run: make $ARGUMENTS
         env:
           ARGUMENTS: ${{ inputs.arguments }}

@@ -38,7 +38,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: tools/dev/toolchain /opt/toolchain && echo /opt/toolchain/bin >>"$GITHUB_PATH"
+      - run: make toolchain DIR=/usr/local
       # The build runs third-party code, so only the next step gets the token.
       - run: make image BASE=docker.io/library/debian:12-slim
       - run: make publish
