@@ -374,7 +374,9 @@ static void test_full_minority_does_not_block_sends(void **state)
 	assert_int_equal(ni.led, 1);
 	assert_int_equal(fill(1, 400), 400);
 	run_for(1200000); /* let the journal finish allocating its next file */
-	set_free_space(2, 500 << 10);
+	/* Between the reserve, which is an eighth of so small a disk, and half of it. */
+	node_info(node_at(2), &ni);
+	set_free_space(2, (ni.disk_total - ni.disk_free) / 11);
 	run_for(1200000);
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.disk_pressure, PRESSURE_REFUSE);

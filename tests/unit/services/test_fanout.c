@@ -8,6 +8,7 @@
 #include "consensus/node_info.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
+#include "services/audit/consumer_offsets.h"
 #include "services/chat/fanout.h"
 #include "services/chat/group.h"
 #include "tests/lib/group_signer.h"
@@ -258,11 +259,16 @@ static void test_rejected_copy_does_not_block_fanout(void **state)
 	assert_int_equal(metric_get(M_FANOUT_DROPPED), 3);
 }
 
+static void pause_fanout(bool paused)
+{
+	const struct cmd c = OP_CMD(consumer_set_paused, { "", "fanout" }, paused);
+
+	assert_int_equal(request(GROUP, &c)->status, ST_OK);
+}
+
 static void test_a_leader_that_lost_the_member_list_skips_no_message(void **state)
 {
 	const uint64_t member = FIRST_ACCOUNT + 1, key = __builtin_bswap64(GROUP);
-	struct node *n;
-	uint32_t epoch;
 
 	(void)state;
 	start_three_nodes(8, 1, false);
@@ -271,13 +277,11 @@ static void test_a_leader_that_lost_the_member_list_skips_no_message(void **stat
 	change_group(GROUPCHANGE_CREATE, &member, 1);
 	assert_inbox(member, 1, 0);
 
-	n = cluster->nodes[leader(GROUP)].node;
-	epoch = feature_epoch(n);
-	feature_override_epoch(n, 0); /* pauses the fan-out */
+	pause_fanout(true);
 	send_to_group(1);
 	assert_int_equal(inbox_end(member), 1);
-	row_del(node_shard(n, 0)->store, T_GROUP_MEMBERS, &key, 8);
-	feature_override_epoch(n, epoch);
+	row_del(node_shard(cluster->nodes[leader(GROUP)].node, 0)->store, T_GROUP_MEMBERS, &key, 8);
+	pause_fanout(false);
 	assert_inbox(member, 2, 1);
 }
 
@@ -304,8 +308,6 @@ static bool backlog_is_empty(void)
 static void test_backlog_counts_messages_until_they_are_copied(void **state)
 {
 	const uint64_t member = FIRST_ACCOUNT + 1;
-	struct node *n;
-	uint32_t epoch;
 
 	(void)state;
 	start_three_nodes(8, 1, false);
@@ -314,13 +316,11 @@ static void test_backlog_counts_messages_until_they_are_copied(void **state)
 	change_group(GROUPCHANGE_CREATE, &member, 1);
 	assert_true(run_until(backlog_is_empty, 5 * S));
 
-	n = cluster->nodes[leader(GROUP)].node;
-	epoch = feature_epoch(n);
-	feature_override_epoch(n, 0); /* pauses the fan-out */
+	pause_fanout(true);
 	send_to_group(1);
 	send_to_group(2);
 	assert_int_equal(cluster_backlog(), 2);
-	feature_override_epoch(n, epoch);
+	pause_fanout(false);
 	assert_true(run_until(backlog_is_empty, 5 * S));
 	assert_int_equal(inbox_end(member), 3);
 }
@@ -445,6 +445,14 @@ static uint64_t segment_bytes(uint32_t shard)
 	return total;
 }
 
+static bool every_shard_has_the_large_body(void)
+{
+	for (uint32_t shard = 0; shard < SHARDS; shard++)
+		if (segment_bytes(shard) < BODY_MAX)
+			return false;
+	return true;
+}
+
 static void test_moved_copies_still_share_their_body(void **state)
 {
 	struct slot_set slots = { 0 };
@@ -454,7 +462,7 @@ static void test_moved_copies_still_share_their_body(void **state)
 	(void)state;
 	start_group(3);
 	send_bytes_to_group(1, BODY_MAX);
-	assert_true(run_until(backlog_is_empty, 5 * S));
+	assert_true(run_until(every_shard_has_the_large_body, 5 * S));
 	for (uint64_t id = FIRST_ACCOUNT; id < FIRST_ACCOUNT + MEMBERS; id++) {
 		if (owner_of(id) == shards[1]) {
 			slot_set_add(&slots, slot_of_key(id));
