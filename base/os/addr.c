@@ -37,10 +37,9 @@ int addr_parse(struct addr *a, const char *text, struct err *e)
 			       "long",
 			       len);
 	for (p = host; p < host + len; p++)
-		if ((unsigned char)*p <= ' ' || *p == 0x7f)
+		if ((unsigned char)*p <= ' ' || (unsigned char)*p > '~' || *p == '"' || *p == '\\')
 			return err_set(e, ERR_CONFIG,
-				       "\"%s\": the host contains a space or a control character",
-				       text);
+				       "\"%s\": the host contains an invalid character", text);
 	p = colon + 1;
 	if (!*p)
 		return err_set(e, ERR_CONFIG, "\"%s\": the port is missing", text);

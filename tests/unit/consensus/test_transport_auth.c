@@ -113,6 +113,11 @@ static void test_configuration_errors_are_reported(void **state)
 	expect_error((struct node_options){ .listen = "0.0.0.0:0" }, ERR_CONFIG, "requires TLS");
 	expect_error((struct node_options){ .cert = "n1", .listen = "127.0.0.1" }, ERR_CONFIG,
 		     "expected host:port");
+	/* The node table could not store these addresses. */
+	expect_error((struct node_options){ .cert = "n1", .listen = "n\u00f6de:1" }, ERR_CONFIG,
+		     "invalid character");
+	expect_error((struct node_options){ .cert = "n1", .listen = "\"node\":1" }, ERR_CONFIG,
+		     "invalid character");
 }
 
 /* ---- Invalid handshakes from raw sockets ---- */
