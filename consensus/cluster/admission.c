@@ -11,17 +11,13 @@
 /* ---- admission --------------------------------------------------------------------------- */
 
 /* Checks a peer against the node table. ERR_PERM is reserved for a disk mismatch; an absent or
- * removed node gets ERR_NOT_FOUND. Bootstrap nodes are admitted before the metadata shard has
- * added their rows. */
+ * removed node gets ERR_NOT_FOUND. */
 static int check_node_table(struct peers *p, uint64_t id, const uint8_t disk_id[16], struct err *e)
 {
 	const struct node_row *m = &node_table_get(p->node)->rows[id];
 	bool disk_differs = node_row_has_disk(m) && memcmp(m->disk_id, disk_id, 16);
-	int rv;
+	int rv = node_admit(p->node, id, disk_id, e);
 
-	if (m->state == NODE_STATE_NONE && node_mask_has(p->disks->bootstrap_nodes, id))
-		return 0;
-	rv = node_admit(p->node, id, disk_id, e);
 	if (rv == ERR_PERM && !disk_differs)
 		rv = e->code = ERR_NOT_FOUND;
 	return rv;
@@ -86,17 +82,6 @@ static void record_disk(struct peers *p, const struct node_table *t, const struc
 		log_event(LOG_WARN, "peer_disks_save_failed", "reason=%s", log_quote(e.msg));
 }
 
-/* Returns true if node `id` stays a peer although it has no row. A worker does not know the
- * bootstrap nodes. A new cluster lists them one by one. */
-static bool keeps_unlisted_peer(const struct peers *p, const struct node_table *t, unsigned id)
-{
-	if (!node_is_worker(p->node))
-		return node_set_has(&p->configured, id);
-	return node_can_send(p->node, id) && !node_mask_has(t->bootstrap_nodes, id) &&
-	       t->epoch <=
-		       NODE_BOOTSTRAP_CHANGES * (uint64_t)__builtin_popcountll(t->bootstrap_nodes);
-}
-
 static void on_table_changed(void *arg)
 {
 	struct peers *p = arg;
@@ -113,7 +98,7 @@ static void on_table_changed(void *arg)
 		if (id == node_id(p->node))
 			continue;
 		if (m->state == NODE_STATE_GONE ||
-		    (m->state == NODE_STATE_NONE && !keeps_unlisted_peer(p, t, id))) {
+		    (m->state == NODE_STATE_NONE && !node_set_has(&p->configured, id))) {
 			transport_remove_peer(p->net, id);
 			continue;
 		}

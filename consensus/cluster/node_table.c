@@ -61,9 +61,8 @@ struct node_set node_table_members(const struct node *n)
 	const struct node_config *config = node_config(n);
 	struct node_set nodes = { 0 };
 
-	for (unsigned i = 0; i < config->n_bootstrap_nodes; i++)
-		if (!node_mask_has(table->bootstrap_nodes, config->bootstrap_nodes[i]))
-			node_set_add(&nodes, config->bootstrap_nodes[i]);
+	for (unsigned i = 0; !table->epoch && i < config->n_bootstrap_nodes; i++)
+		node_set_add(&nodes, config->bootstrap_nodes[i]);
 	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
 		if (table->rows[id].state != NODE_STATE_NONE &&
 		    table->rows[id].state != NODE_STATE_GONE)

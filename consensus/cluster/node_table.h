@@ -1,7 +1,7 @@
 /* A node's cached copy of the node table, which lists the nodes of the cluster, the revoked
  * certificates and the requested replica moves.
  *
- * The metadata shard holds the authoritative table. Its leader registers the bootstrap nodes,
+ * The metadata shard holds the authoritative table. It lists all bootstrap nodes from the start,
  * and each node registers its own disk ID, address and rack. Every node refreshes its copy
  * periodically and saves it in the file `members`, so that it can find its peers after a restart.
  *
@@ -21,7 +21,6 @@ struct node;
 
 #define NODE_TABLE_FILE_MAX (640u << 10) /* bytes */
 #define NODE_TABLE_VERSION 1
-#define NODE_BOOTSTRAP_CHANGES 2 /* table changes that register a bootstrap node: row and disk ID */
 
 struct node_table {
 	uint64_t epoch;		  /* grows with each change; 0 if no table is known */
@@ -57,9 +56,8 @@ int node_table_load(struct node_table *table, struct disk *disk, const uint8_t c
 /* Returns the cached table. It is updated in place and valid until node_close(). */
 const struct node_table *node_table_get(const struct node *n);
 
-/* Returns the members of the cluster: the nodes of the table that are not gone, and the bootstrap
- * nodes that it has yet to list. A new cluster serves requests while it registers those.
- * Workers and nodes that have joined know no bootstrap nodes, and list only those of the table. */
+/* Returns the members of the cluster: the nodes of the table that are not gone. While no table is
+ * known, returns the bootstrap nodes, of which a worker or a node that has joined knows none. */
 struct node_set node_table_members(const struct node *n);
 
 /* Sets the one callback that runs on the event loop after each change of the table. */

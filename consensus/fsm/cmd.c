@@ -3,7 +3,7 @@
  * A system command is a type byte followed by these fields ("lv" is a varint length and that
  * many bytes):
  *
- *   META_INIT     shards, level varints
+ *   META_INIT     shards, level varints; any number of struct bootstrap_node (node_row.tbl)
  *   FEATURE       level varint
  *   NODE_SET      struct cmd_node (node_row.tbl)
  *   REVOKE        struct cmd_revoke (node_row.tbl)
@@ -97,6 +97,7 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 	case SYSTEM_CMD_META_INIT:
 		buf_varint(out, c->shards);
 		buf_varint(out, c->level);
+		buf_put(out, c->nodes.data, c->nodes.len);
 		break;
 	case SYSTEM_CMD_FEATURE:
 		buf_varint(out, c->level);
@@ -185,6 +186,21 @@ static void shard_decode(struct cmd_shard *s, struct cursor *in)
 	}
 }
 
+static void meta_init_decode(struct system_cmd *c, struct cursor *in)
+{
+	struct bootstrap_node node;
+	struct bytes rest;
+
+	c->shards = (uint32_t)cursor_varint_max(in, SHARDS_MAX);
+	c->level = (uint32_t)cursor_varint_max(in, FEATURE_LEVEL_MAX);
+	in->bad |= !c->shards || !c->level;
+	rest = c->nodes = bytes_of(in->p, cursor_left(in));
+	while (rest.len && !in->bad)
+		in->bad = !bootstrap_node_next(&rest, &node) ||
+			  !node_address_valid(node.address, strlen(node.address));
+	in->p = in->end;
+}
+
 int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor in = cursor_of(p, n);
@@ -192,17 +208,14 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 	*c = (struct system_cmd){ .type = (enum system_cmd_type)cursor_u8(&in) };
 	switch (c->type) {
 	case SYSTEM_CMD_META_INIT:
-		c->shards = (uint32_t)cursor_varint_max(&in, SHARDS_MAX);
-		c->level = (uint32_t)cursor_varint_max(&in, FEATURE_LEVEL_MAX);
-		in.bad |= !c->shards || !c->level;
+		meta_init_decode(c, &in);
 		break;
 	case SYSTEM_CMD_FEATURE:
 		c->level = (uint32_t)cursor_varint_max(&in, FEATURE_LEVEL_MAX);
 		in.bad |= !c->level;
 		break;
 	case SYSTEM_CMD_NODE_SET:
-		in.bad = !cmd_node_get(&c->node, p + 1, n - 1) || !node_row_valid(&c->node.row) ||
-			 (c->node.op == NODE_BOOTSTRAP && c->node.row.id > BOOTSTRAP_ID_MAX);
+		in.bad = !cmd_node_get(&c->node, p + 1, n - 1) || !node_row_valid(&c->node.row);
 		in.p = in.end;
 		break;
 	case SYSTEM_CMD_REVOKE:

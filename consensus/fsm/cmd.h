@@ -63,7 +63,7 @@ int fsm_result_decode(struct fsm_result *r, const uint8_t *p, size_t n, struct e
 
 /* Only the metadata shard (shard 0) accepts the first five. */
 enum system_cmd_type {
-	SYSTEM_CMD_META_INIT = 6,     /* creates the slot table of a new cluster */
+	SYSTEM_CMD_META_INIT = 6,     /* creates the slot table and the node table */
 	SYSTEM_CMD_FEATURE = 7,	      /* raises the feature level */
 	SYSTEM_CMD_NODE_SET = 16,     /* changes a node's row */
 	SYSTEM_CMD_REVOKE = 17,	      /* revokes or reinstates a certificate */
@@ -118,8 +118,9 @@ struct cmd_shard {
 
 struct system_cmd {
 	enum system_cmd_type type;
-	uint32_t shards; /* META_INIT: the number of shards */
-	uint32_t level;	 /* FEATURE, META_INIT: the feature level */
+	uint32_t shards;    /* META_INIT: the number of shards */
+	uint32_t level;	    /* FEATURE, META_INIT: the feature level */
+	struct bytes nodes; /* META_INIT: a LIST of bootstrap_node */
 	struct cmd_retain retain;
 	struct cmd_node node;
 	struct cmd_revoke revoke;

@@ -98,6 +98,7 @@ static int apply_meta_init(struct fsm *m, const struct system_cmd *c)
 	for (i = 0; i < SLOT_COUNT; i++)
 		put_u16(row + 8 + 2 * i, (uint16_t)slot_initial_shard(i, c->shards));
 	store_feature_level(m, c->level);
+	node_fsm_create(m, c->nodes);
 	return FSM_OK;
 }
 

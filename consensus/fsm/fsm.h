@@ -243,9 +243,6 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err);
 int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *r,
 	      struct buf *out, struct err *e);
 
-/* Returns the epoch of the metadata shard's node table, or 0 if there is none. Also returns
- * the bootstrap nodes, one bit per node ID. */
-uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes);
 /* Replaces the metadata shard's node table with that of a new cluster of these bootstrap nodes,
  * which have no address or disk yet. The revoked certificates and the default number of replicas
  * remain. Only for a restore. */

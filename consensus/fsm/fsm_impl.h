@@ -4,6 +4,8 @@
 
 #include "consensus/fsm/fsm.h"
 
+/* Creates the node table from `nodes`, a LIST of bootstrap_node. */
+void node_fsm_create(struct fsm *m, struct bytes nodes);
 /* Applies SYSTEM_CMD_NODE_SET and returns an enum fsm_status. */
 int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_result *r);
 /* Applies SYSTEM_CMD_REVOKE and returns an enum fsm_status. */

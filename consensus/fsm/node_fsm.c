@@ -1,7 +1,9 @@
 /* Applies changes to the node table, which the metadata shard stores as one row per node.
  *
- * Each change is a compare-and-set on the row's version. The new version is the table's epoch,
- * which every change increments, so versions are never reused. Row 0 holds that epoch.
+ * The command that creates the cluster adds all bootstrap nodes, so the table never lists only some
+ * of them. Each later change is a compare-and-set on the row's version. The new version is the
+ * table's epoch, which every change increments, so versions are never reused. Row 0 holds that
+ * epoch.
  *
  * The revoked certificates and the requested replica moves share the epoch, so that they reach
  * every node with the table. */
@@ -27,14 +29,6 @@ static struct nodes_row load_header(struct fsm *m)
 	const struct nodes_row *header = row_get_id(m->store, SYSTEM_TABLE_NODE, 0, NULL);
 
 	return header ? *header : (struct nodes_row){ 0 };
-}
-
-uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes)
-{
-	struct nodes_row header = load_header(m);
-
-	*bootstrap_nodes = header.bootstrap_nodes;
-	return header.epoch;
 }
 
 /* Yields zeros, and thus NODE_STATE_NONE, if the node has no row. */
@@ -74,13 +68,11 @@ static bool successor_allowed(struct fsm *m, const struct node_row *row, const s
 	       load_node(m, row->successor).row.state == NODE_STATE_ACTIVE;
 }
 
-/* Increments and returns the table's epoch. Also records bootstrap_id, unless it is 0. */
-static uint64_t raise_epoch(struct fsm *m, uint64_t bootstrap_id)
+/* Increments and returns the table's epoch. */
+static uint64_t raise_epoch(struct fsm *m)
 {
 	struct nodes_row *header = row_put_id(m->store, SYSTEM_TABLE_NODE, 0, sizeof *header);
 
-	if (bootstrap_id)
-		header->bootstrap_nodes |= 1ull << bootstrap_id;
 	m->nodes_changed = true;
 	return ++header->epoch;
 }
@@ -102,6 +94,25 @@ static void save_node(struct fsm *m, const struct cmd_node *c, const struct stor
 	buf_release(&value);
 }
 
+static void add_bootstrap_node(struct fsm *m, const struct bootstrap_node *node)
+{
+	struct cmd_node c = { NODE_SET, { .id = node->id, .state = NODE_STATE_ACTIVE } };
+	struct nodes_row *header;
+
+	memcpy(c.row.address, node->address, sizeof c.row.address);
+	save_node(m, &c, &(struct stored_node){ 0 }, raise_epoch(m));
+	header = row_put_id(m->store, SYSTEM_TABLE_NODE, 0, sizeof *header);
+	header->bootstrap_nodes |= 1ull << node->id;
+}
+
+void node_fsm_create(struct fsm *m, struct bytes nodes)
+{
+	struct bootstrap_node node;
+
+	while (bootstrap_node_next(&nodes, &node))
+		add_bootstrap_node(m, &node);
+}
+
 /* Compares the fields that a command sets. */
 static bool already_applied(const struct node_row *wanted, const struct node_row *stored)
 {
@@ -115,21 +126,10 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_resu
 {
 	struct stored_node old = load_node(m, c->row.id);
 	bool exists = old.row.state != NODE_STATE_NONE;
-	uint64_t bootstrap_nodes;
 
 	if (m->shard != 0)
 		return FSM_BAD_REQUEST;
 	r->version = old.row.version;
-	if (c->op == NODE_BOOTSTRAP) {
-		/* A bootstrap node is added only once, even if it is removed later. */
-		fsm_node_table_epoch(m, &bootstrap_nodes);
-		if (bootstrap_nodes >> c->row.id & 1)
-			return FSM_EXISTS;
-		if (exists) {
-			raise_epoch(m, c->row.id);
-			return FSM_EXISTS;
-		}
-	}
 	if (old.row.version != c->row.version)
 		return already_applied(&c->row, &old.row) ? FSM_EXISTS : FSM_CHANGED;
 	if (c->op != NODE_SET && c->row.state != NODE_STATE_ACTIVE)
@@ -141,14 +141,14 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_resu
 		return exists ? FSM_WRONG_STATE : FSM_NOT_FOUND;
 	}
 	if (c->row.state == NODE_STATE_NONE) {
-		raise_epoch(m, 0);
+		raise_epoch(m);
 		row_del_id(m->store, SYSTEM_TABLE_NODE, c->row.id);
 		r->version = 0;
 		return FSM_OK;
 	}
 	if (!disk_allowed(c, &old) || !successor_allowed(m, &c->row, &old.row))
 		return FSM_WRONG_STATE;
-	r->version = raise_epoch(m, c->op == NODE_BOOTSTRAP ? c->row.id : 0);
+	r->version = raise_epoch(m);
 	save_node(m, c, &old, r->version);
 	return FSM_OK;
 }
@@ -162,16 +162,14 @@ unsigned node_default_replicas(uint64_t bootstrap_nodes, unsigned original_repli
 
 void fsm_reset_node_table(struct fsm *m, uint64_t bootstrap_nodes)
 {
-	struct cmd_node c = { NODE_BOOTSTRAP, { .state = NODE_STATE_ACTIVE } };
 	struct nodes_row old = load_header(m), *header;
-	struct node_set_result ignored;
 
 	for (uint64_t row = 0; row < MOVE_ROW(SHARDS_MAX); row++)
 		if (row_get_id(m->store, SYSTEM_TABLE_NODE, row, NULL))
 			row_del_id(m->store, SYSTEM_TABLE_NODE, row);
-	for (c.row.id = 1; c.row.id <= BOOTSTRAP_ID_MAX; c.row.id++)
-		if (bootstrap_nodes >> c.row.id & 1)
-			node_fsm_apply(m, &c, &ignored);
+	for (uint16_t id = 1; id <= BOOTSTRAP_ID_MAX; id++)
+		if (node_mask_has(bootstrap_nodes, id))
+			add_bootstrap_node(m, &(struct bootstrap_node){ .id = id });
 	header = row_put_id(m->store, SYSTEM_TABLE_NODE, 0, sizeof *header);
 	header->original_replicas = node_default_replicas(old.bootstrap_nodes,
 							  (unsigned)old.original_replicas);
@@ -199,7 +197,7 @@ static void save_revoked(struct fsm *m, const struct buf *certs)
 	else
 		row_del(m->store, SYSTEM_TABLE_META, "revoked", 7);
 	buf_release(&value);
-	raise_epoch(m, 0);
+	raise_epoch(m);
 }
 
 static void record_revocation(struct fsm *m, const struct cmd_revoke *c)
@@ -216,14 +214,13 @@ int node_fsm_revoke(struct fsm *m, const struct cmd_revoke *c)
 {
 	struct buf certs = BUF_INIT;
 	struct revoked_cert cert;
-	uint64_t bootstrap_nodes;
 	unsigned n = 0;
 	bool listed = false;
 	int status = FSM_OK;
 
 	if (m->shard != 0)
 		return FSM_BAD_REQUEST;
-	if (!fsm_node_table_epoch(m, &bootstrap_nodes))
+	if (!load_header(m).epoch)
 		return FSM_WRONG_STATE;
 	for (struct bytes old = load_revoked(m); revoked_cert_next(&old, &cert); n++) {
 		if (strcasecmp(cert.name, c->name) == 0)
@@ -272,7 +269,7 @@ int node_fsm_set_move(struct fsm *m, const struct replica_move *c)
 		return FSM_NOT_FOUND;
 	if (!deletes && (!c->from || !c->to || c->from == c->to))
 		return FSM_BAD_REQUEST;
-	move.version = raise_epoch(m, 0);
+	move.version = raise_epoch(m);
 	if (deletes) {
 		row_del_id(m->store, SYSTEM_TABLE_NODE, MOVE_ROW(c->shard));
 		return FSM_OK;
@@ -287,12 +284,16 @@ int node_fsm_set_move(struct fsm *m, const struct replica_move *c)
 int node_fsm_query(struct fsm *m, struct buf *out)
 {
 	struct buf rows = BUF_INIT, moves = BUF_INIT;
+	struct nodes_row header;
 	struct nodes_result r;
 	struct node_row node;
 
 	if (m->shard != 0)
 		return FSM_BAD_REQUEST;
-	r.epoch = fsm_node_table_epoch(m, &r.bootstrap_nodes);
+	header = load_header(m);
+	r.epoch = header.epoch;
+	r.bootstrap_nodes = header.bootstrap_nodes;
+	r.original_replicas = (uint32_t)header.original_replicas;
 	for (uint16_t id = 1; id <= NODE_ID_MAX; id++)
 		if (fsm_get_node(m, id, &node))
 			node_row_put(&rows, &node);
@@ -302,7 +303,6 @@ int node_fsm_query(struct fsm *m, struct buf *out)
 		if (move.version)
 			replica_move_put(&moves, &move);
 	}
-	r.original_replicas = (uint32_t)load_header(m).original_replicas;
 	r.rows = buf_bytes(&rows);
 	r.moves = buf_bytes(&moves);
 	r.revoked = load_revoked(m);

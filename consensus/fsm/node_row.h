@@ -27,9 +27,8 @@ const char *node_state_name(enum node_state s);
 
 /* Operations of SYSTEM_CMD_NODE_SET. */
 enum node_op {
-	NODE_SET = 1,	    /* create or update a row; NODE_STATE_NONE deletes it */
-	NODE_BOOTSTRAP = 2, /* register a bootstrap node, at most once */
-	NODE_REPLACE = 3,   /* let the node rejoin with a new, empty disk */
+	NODE_SET = 1, /* create or update a row; NODE_STATE_NONE deletes it */
+	NODE_REPLACE, /* let the node rejoin with a new, empty disk */
 };
 
 #define TABLE "consensus/fsm/node_row.tbl"

@@ -1,5 +1,5 @@
-/* Initializes a new cluster: the first leader of the metadata shard proposes the slot table and the
- * initial feature level. */
+/* Initializes a new cluster: the first leader of the metadata shard proposes the slot table, the
+ * node table and the initial feature level. */
 #ifndef QUIPU_CONSENSUS_METADATA_BOOTSTRAP_H
 #define QUIPU_CONSENSUS_METADATA_BOOTSTRAP_H
 

@@ -2,10 +2,8 @@
 #include "base/alloc.h"
 #include "consensus/client/rpc.h"
 #include "consensus/cluster/node_table.h"
-#include "consensus/cluster/slot_table.h"
 #include "consensus/metadata/registration.h"
 #include "consensus/runtime/subsystem.h"
-#include "consensus/shard/shard.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,11 +13,9 @@
 
 struct registration {
 	struct node *n;
-	/* Addresses of the bootstrap nodes. NULL disables their registration. */
-	char *address[RAFT_GROUP_VOTERS_MAX];
-	char *own_address, *own_rack;	/* see struct node_config */
-	struct shard_call query;	/* reads the table */
-	struct shard_call registration; /* writes the row of a bootstrap node or of this node */
+	char *own_address, *own_rack;		/* see struct node_config */
+	struct shard_call query;		/* reads the table */
+	struct shard_call registration;		/* writes this node's row */
 	uint64_t proposed_version, proposed_ms; /* of the last attempt to change this node's row */
 	bool querying, registering;
 };
@@ -32,38 +28,6 @@ static void on_registered(struct shard_call *call, int status, const struct fsm_
 	(void)r;
 	state->registering = false;
 	node_table_refresh(state->n);
-}
-
-static void propose_row(struct registration *state, enum node_op op, const struct node_row *m)
-{
-	struct system_cmd c = { .type = SYSTEM_CMD_NODE_SET, .node = { op, *m } };
-
-	state->registering = true;
-	state->registration = (struct shard_call){ .cb = on_registered, .arg = state };
-	node_propose_system(state->n, 0, &c, &state->registration);
-}
-
-static void register_bootstrap_nodes(struct registration *state)
-{
-	struct node *n = state->n;
-	struct shard *s = node_shard(n, 0);
-	struct node_row m = { .state = NODE_STATE_ACTIVE };
-	uint64_t registered;
-	unsigned i;
-
-	if (state->registering || !s->store || s->faulty || s->role != RAFT_GROUP_LEADER ||
-	    !state->address[0] || !slot_table_epoch(n))
-		return;
-	fsm_node_table_epoch(shard_fsm(s), &registered);
-	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
-		if (!(registered >> node_config(n)->bootstrap_nodes[i] & 1))
-			break;
-	if (i == node_config(n)->n_bootstrap_nodes)
-		return;
-	m.id = (uint16_t)node_config(n)->bootstrap_nodes[i];
-	if (state->address[i])
-		snprintf(m.address, sizeof m.address, "%s", state->address[i]);
-	propose_row(state, NODE_BOOTSTRAP, &m);
 }
 
 /* Records this node's address and rack, and its disk ID if the row has none. Only an operator may
@@ -87,7 +51,11 @@ static void register_self(struct registration *state, uint64_t now_ms)
 		return;
 	state->proposed_version = m.version;
 	state->proposed_ms = now_ms;
-	propose_row(state, NODE_SET, &m);
+	state->registering = true;
+	state->registration = (struct shard_call){ .cb = on_registered, .arg = state };
+	node_propose_system(state->n, 0,
+			    &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { NODE_SET, m } },
+			    &state->registration);
 }
 
 static void on_query_done(struct shard_call *call, int status, const struct fsm_result *r)
@@ -115,7 +83,6 @@ static void on_tick(void *arg, uint64_t now_ms)
 
 	if (node_is_draining(state->n))
 		return;
-	register_bootstrap_nodes(state);
 	register_self(state, now_ms);
 	refresh_if_due(state);
 }
@@ -124,8 +91,6 @@ static void on_close(void *arg)
 {
 	struct registration *state = arg;
 
-	for (unsigned i = 0; i < RAFT_GROUP_VOTERS_MAX; i++)
-		free(state->address[i]);
 	free(state->own_address);
 	free(state->own_rack);
 	free(state);
@@ -137,9 +102,6 @@ void registration_start(struct node *n)
 	struct registration *state = xcalloc(1, sizeof *state);
 
 	state->n = n;
-	for (unsigned i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
-		if (node_config(n)->addresses[i])
-			state->address[i] = xstrdup(node_config(n)->addresses[i]);
 	if (node_config(n)->address)
 		state->own_address = xstrdup(node_config(n)->address);
 	if (node_config(n)->rack)

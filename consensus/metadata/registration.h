@@ -1,6 +1,6 @@
-/* Synchronizes a node with the node table in the metadata shard: registers the bootstrap nodes
- * and this node's disk ID, address and rack, and refreshes the cached table. A worker relies on
- * announcements instead, so that hundreds of them do not poll that shard. */
+/* Synchronizes a node with the node table in the metadata shard: registers this node's disk ID,
+ * address and rack, and refreshes the cached table. A worker relies on announcements instead, so
+ * that hundreds of them do not poll that shard. */
 #ifndef QUIPU_CONSENSUS_METADATA_REGISTRATION_H
 #define QUIPU_CONSENSUS_METADATA_REGISTRATION_H
 

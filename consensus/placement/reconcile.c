@@ -48,20 +48,6 @@ bool reconcile_is_managed(const struct node_table *table, unsigned replicas)
 	return false;
 }
 
-/* Returns true if every replica is on a bootstrap node that is registered in the node table.
- * Until then, the planner would mistake the replicas of unregistered nodes for surplus. */
-static bool all_nodes_registered(const struct node_table *table, const struct shard_report *p,
-				 uint32_t n)
-{
-	unsigned k;
-
-	for (; n--; p++)
-		for (k = 0; p->known && k < p->n; k++)
-			if (!node_mask_has(table->bootstrap_nodes, p->member[k].id))
-				return false;
-	return true;
-}
-
 /* Returns true if the shard has as many voters as there are bootstrap nodes. */
 static bool has_all_voters(const struct node_table *table, const struct shard_report *p)
 {
@@ -571,8 +557,7 @@ static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct 
 		}
 	}
 	/* With the bootstrap membership, the only task is to restore lost voters. */
-	if (!managed &&
-	    ((!degraded && !n) || !all_nodes_registered(table, r->reports, r->n_shards))) {
+	if (!managed && !degraded && !n) {
 		r->plan.n = r->plan.n_stuck = 0;
 		metric_set(M_PLACE_STUCK, 0);
 		enter_idle(r, now_ms + RECONCILE_IDLE_MS);

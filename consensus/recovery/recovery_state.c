@@ -94,11 +94,6 @@ static void on_tick(void *arg, uint64_t now_ms)
 	    !t->epoch)
 		return;
 	state_of(n)->retry_ms = now_ms + RETRY_MS;
-	/* Wait until the bootstrap node has been registered. */
-	if (t->rows[id].state == NODE_STATE_NONE &&
-	    node_mask_has(node_config(n)->meta.bootstrap_nodes, id) &&
-	    !node_mask_has(t->bootstrap_nodes, id))
-		return;
 	if (t->rows[id].state == NODE_STATE_NONE || t->rows[id].state == NODE_STATE_GONE)
 		record_node_gone(n, id);
 	else

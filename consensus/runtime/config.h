@@ -40,8 +40,7 @@ struct node_config {
 	 * transport connects is a peer, even if not listed here. */
 	uint64_t bootstrap_nodes[RAFT_GROUP_VOTERS_MAX];
 	unsigned n_bootstrap_nodes;
-	/* Peer addresses of the bootstrap nodes, copied by node_open(). If all are NULL, no
-	 * node table is created. */
+	/* Peer addresses of the bootstrap nodes, or NULL if unknown. Copied by node_open(). */
 	const char *addresses[RAFT_GROUP_VOTERS_MAX];
 	/* This node's peer address and rack, which it records in the node table. They are copied by
 	 * node_open(), and NULL leaves the table's value unchanged. */

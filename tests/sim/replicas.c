@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
+#include "consensus/cluster/node_table.h"
 #include "consensus/leader/proposal.h"
 #include "consensus/node_info.h"
 #include "consensus/replica/install.h"
@@ -300,6 +301,18 @@ static void check_deferral(struct run *r, const struct shard *s, unsigned node)
 			 node, now_us - d->since_us);
 }
 
+/* The controller would remove the replicas of a bootstrap node that its table does not list. */
+static void check_node_table(struct run *r, unsigned node)
+{
+	const struct node *n = r->cluster.nodes[node].node;
+	const struct node_table *table = node_table_get(n);
+	uint64_t missing = node_config(n)->meta.bootstrap_nodes & ~table->bootstrap_nodes;
+
+	if (table->epoch && missing)
+		run_fail(r, "the node table of node %u lacks the bootstrap nodes 0x%" PRIx64, node,
+			 missing);
+}
+
 void replicas_check(struct run *r, unsigned node)
 {
 	struct node *n = r->cluster.nodes[node].node;
@@ -308,6 +321,7 @@ void replicas_check(struct run *r, unsigned node)
 
 	if (node_shard_count(n) > r->shards)
 		r->shards = node_shard_count(n);
+	check_node_table(r, node);
 	seen[COVER_JOURNAL_NEARLY_FULL] += journal_nearly_full(node_journal(n));
 	seen[COVER_DISK_PRESSURE] += disk_monitor_level(n) != PRESSURE_OK;
 	for (i = 0; i < node_shard_count(n); i++) {

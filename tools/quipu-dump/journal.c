@@ -305,9 +305,7 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 		if (d->payload)
 			out_hex(d, "body", c.send.body, c.send.body_len);
 	} else if (sys.type == SYSTEM_CMD_NODE_SET) {
-		static const char *const ops[] = { "?", "set", "bootstrap", "replace" };
-
-		out_string(d, "op", ops[sys.node.op]);
+		out_string(d, "op", sys.node.op == NODE_SET ? "set" : "replace");
 		out_uint(d, "node", sys.node.row.id);
 		out_string(d, "state", node_state_name(sys.node.row.state));
 		out_uint(d, "version", sys.node.row.version);

@@ -452,8 +452,6 @@ static int open_node(struct quipud *q, struct err *e)
 		if (!node_mask_has(q->meta.bootstrap_nodes, i))
 			continue;
 		nc.addresses[nc.n_bootstrap_nodes] = conf_peer_addr(c, i);
-		if (!nc.addresses[nc.n_bootstrap_nodes])
-			nc.addresses[nc.n_bootstrap_nodes] = "";
 		nc.bootstrap_nodes[nc.n_bootstrap_nodes++] = i;
 	}
 	if (node_open(&q->node, &nc, &env, e))

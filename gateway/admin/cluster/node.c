@@ -110,7 +110,8 @@ void admin_reload(struct admin_req *r)
 		admin_ok(r, cert_expiry_json(r->env));
 }
 
-/* Returns a member's peer address, or NULL. A new cluster's node table lacks some at first. */
+/* Returns a member's peer address, or NULL. The node table may be unknown, or lack the address
+ * after a restore. */
 static const char *member_address(const struct admin_env *env, uint64_t id)
 {
 	const char *listed = node_table_get(env->node)->rows[id].address;

@@ -97,6 +97,21 @@ def test_errors_lead_through_undoing_a_node_add(three_nodes):
     until(lambda: 7 not in nodes(node), "the removal")
 
 
+def test_forgotten_bootstrap_node_is_refused_until_it_is_added_again():
+    with Cluster(n=3, shards=1) as cluster:
+        one, three = cluster.nodes[1], cluster.nodes[3]
+        address = until(lambda: nodes(one).get(3), "the node table")["address"]
+        ctl_output(one, "node", "decommission", "3", "--wait")
+        three.kill()
+        if 3 in nodes(one):
+            ctl_output(one, "node", "forget", "3")
+        until(lambda: 3 not in nodes(one), "the removal")
+        three.start(wait=False)
+        one.process.wait_line("node 3 is not in the cluster")
+        ctl_output(one, "node", "add", "3", "--addr", address)
+        until(lambda: nodes(one).get(3, {}).get("replicas"), "a replica on node 3")
+
+
 def test_dry_run_shows_the_plan_and_changes_nothing(three_nodes):
     wait_node_table(three_nodes)
     node = three_nodes.nodes[1]

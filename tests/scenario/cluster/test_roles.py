@@ -168,7 +168,7 @@ def test_a_stopping_worker_fails_readiness_before_it_refuses_clients(cluster):
 
 def test_sessions_survive_the_loss_of_each_node_including_the_seed():
     async def run(cluster, gateway):
-        # In the first second of a cluster, the node table may list only the seed.
+        # The worker knows only the seed until it has received the node table.
         until(lambda: all(map(workers_of, cluster.running())), "the worker to find all nodes")
         (alice,), (bob,) = new_accounts(gateway, 2)
         await alice.connect(gateway.address)

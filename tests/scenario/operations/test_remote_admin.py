@@ -272,7 +272,7 @@ def test_status_top_and_doctor_cover_all_nodes_and_workers(site):
     assert site.findings() == []
 
 
-def test_worker_keeps_its_connections_while_a_new_cluster_lists_its_nodes(site):
+def test_worker_keeps_its_connections_while_the_nodes_of_a_new_cluster_register(site):
     site.processes[0].wait_line("event=node_table_changed epoch=6")
     assert "event=peer_removed" not in site.processes[0].log
 

@@ -231,6 +231,39 @@ static void test_recently_connected_leader_keeps_its_shards(void **state)
 	assert_int_equal(n_leader_changes, 0);
 }
 
+static bool node_table_exists(void)
+{
+	return node_table_get(cluster->nodes[1].node)->epoch;
+}
+
+static bool a_voter_is_missing(void)
+{
+	for (unsigned id = 1; id <= 3; id++)
+		for (uint32_t i = 0; i < SHARDS; i++) {
+			const struct shard *s = node_shard(cluster->nodes[id].node, i);
+			struct raft_group_info raft;
+
+			if (!s->group)
+				return true;
+			raft_group_info(s->group, &raft);
+			if (raft.conf.n < 3)
+				return true;
+		}
+	return false;
+}
+
+/* A cordon makes the controller manage placement. It would remove the replicas of a node that the
+ * table did not list yet. */
+static void test_cordon_in_a_new_cluster_removes_no_voter(void **state)
+{
+	(void)state;
+	assert_true(run_until(node_table_exists, 60 * S));
+	assert_int_equal(node_table_get(cluster->nodes[1].node)->bootstrap_nodes, 0xe);
+	set_state(1, NODE_STATE_CORDONED);
+	assert_false(run_until(a_voter_is_missing, 60 * S));
+	assert_true(controller_manages_placement(cluster->nodes[1].node));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -239,6 +272,7 @@ int main(void)
 		T(test_draining_node_gives_up_leaderships),
 		T(test_controller_can_drain_its_own_node),
 		T(test_leaderships_do_not_oscillate),
+		T(test_cordon_in_a_new_cluster_removes_no_voter),
 		cmocka_unit_test_setup_teardown(test_recently_connected_leader_keeps_its_shards,
 						setup_without_balancing, teardown),
 	};

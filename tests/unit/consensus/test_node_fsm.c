@@ -28,11 +28,23 @@ static struct node_row row_of(uint16_t id)
 	return m;
 }
 
+/* The lists in the result are not valid. */
+static struct nodes_result query_table(void)
+{
+	const uint8_t query = SYSTEM_QUERY_NODES;
+	struct buf bytes = BUF_INIT;
+	struct nodes_result nodes;
+	struct fsm_result r;
+
+	assert_int_equal(fsm_query(&fx->m, &query, 1, &r, &bytes, NULL), 0);
+	assert_true(nodes_result_get(&nodes, r.data, r.len));
+	buf_release(&bytes);
+	return nodes;
+}
+
 static uint64_t epoch(void)
 {
-	uint64_t bootstrap_nodes;
-
-	return fsm_node_table_epoch(&fx->m, &bootstrap_nodes);
+	return query_table().epoch;
 }
 
 static struct result apply_row(enum node_op op, const struct node_row *m)
@@ -226,26 +238,46 @@ static void test_successor_is_validated(void **state)
 	assert_int_equal(apply_row(NODE_SET, &m).status, ST_WRONG_STATE);
 }
 
-static void test_bootstrap_node_registers_only_once(void **state)
+static void test_cluster_is_created_once_with_all_bootstrap_nodes(void **state)
 {
-	struct node_row m = { .id = 1, .state = NODE_STATE_ACTIVE };
-	uint64_t bootstrap_nodes;
+	struct buf nodes = BUF_INIT;
+	struct cmd init;
 
 	(void)state;
-	assert_int_equal(apply_row(NODE_BOOTSTRAP, &m).status, ST_OK);
-	assert_int_equal(apply_row(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
+	bootstrap_node_put(&nodes, &(struct bootstrap_node){ 1, "n1:7300" });
+	bootstrap_node_put(&nodes, &(struct bootstrap_node){ BOOTSTRAP_ID_MAX, "" });
+	init = SYSTEM_CMD(META_INIT, .shards = 2, .level = 1, .nodes = buf_bytes(&nodes));
+	assert_int_equal(apply_one(init).status, FSM_OK);
+	assert_int_equal(query_table().bootstrap_nodes, 1ull << 1 | 1ull << BOOTSTRAP_ID_MAX);
+	assert_string_equal(row_of(1).address, "n1:7300");
+	assert_int_equal(row_of(BOOTSTRAP_ID_MAX).state, NODE_STATE_ACTIVE);
+	/* A repetition of the command does not bring a removed node back. */
 	assert_int_equal(set_state(1, NODE_STATE_GONE), ST_OK);
 	assert_int_equal(set_state(1, NODE_STATE_NONE), ST_OK);
-	/* A removed bootstrap node cannot register itself again. */
-	assert_int_equal(apply_row(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
+	assert_int_equal(apply_one(init).status, FSM_EXISTS);
 	assert_int_equal(row_of(1).state, NODE_STATE_NONE);
-	/* Registration does not overwrite a row that an operator created first. */
-	m.id = 2;
-	assert_int_equal(set_state(2, NODE_STATE_CORDONED), ST_OK);
-	assert_int_equal(apply_row(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
-	assert_int_equal(row_of(2).state, NODE_STATE_CORDONED);
-	fsm_node_table_epoch(&fx->m, &bootstrap_nodes);
-	assert_int_equal(bootstrap_nodes, 6);
+	buf_release(&nodes);
+}
+
+static void test_invalid_bootstrap_node_is_rejected(void **state)
+{
+	static const struct bootstrap_node invalid[] = { { 0, "n:1" },
+							 { BOOTSTRAP_ID_MAX + 1, "n:1" },
+							 { 1, "n 1:1" } };
+
+	(void)state;
+	for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++) {
+		struct system_cmd c = { SYSTEM_CMD_META_INIT, .shards = 2, .level = 1 };
+		struct buf nodes = BUF_INIT, encoded = BUF_INIT;
+
+		bootstrap_node_put(&nodes, &invalid[i]);
+		c.nodes = buf_bytes(&nodes);
+		system_cmd_encode(&encoded, &c);
+		assert_int_equal(system_cmd_decode(&c, encoded.data, encoded.len, NULL),
+				 ERR_FORMAT);
+		buf_release(&encoded);
+		buf_release(&nodes);
+	}
 }
 
 static void test_query_lists_rows_in_id_order(void **state)
@@ -421,7 +453,8 @@ int main(void)
 		ON_META(test_only_allowed_transitions_succeed),
 		ON_META(test_disk_id_changes_only_by_replace),
 		ON_META(test_successor_is_validated),
-		ON_META(test_bootstrap_node_registers_only_once),
+		ON_META(test_cluster_is_created_once_with_all_bootstrap_nodes),
+		ON_META(test_invalid_bootstrap_node_is_rejected),
 		ON_META(test_query_lists_rows_in_id_order),
 		ON_META(test_revocation_list_is_bounded),
 		ON_META(test_move_request_changes_only_with_its_version),

@@ -117,17 +117,10 @@ static void test_bootstrap_nodes_are_registered(void **state)
 		assert_true(t->rows[k].version >= 1 && t->rows[k].version <= 6);
 }
 
-static bool registration_has_begun(void)
-{
-	return node_table_get(cluster->nodes[1].node)->epoch;
-}
-
-static void test_members_include_bootstrap_nodes_that_are_not_yet_registered(void **state)
+static void test_members_are_the_bootstrap_nodes_while_no_table_is_known(void **state)
 {
 	(void)state;
-	assert_int_equal(node_set_mask(node_table_members(cluster->nodes[1].node)), 0xe);
-	assert_true(run_until(registration_has_begun, 60 * S));
-	assert_int_not_equal(node_table_get(cluster->nodes[1].node)->bootstrap_nodes, 0xe);
+	assert_int_equal(node_table_get(cluster->nodes[1].node)->epoch, 0);
 	assert_int_equal(node_set_mask(node_table_members(cluster->nodes[1].node)), 0xe);
 }
 
@@ -198,7 +191,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_bootstrap_nodes_are_registered, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(
-			test_members_include_bootstrap_nodes_that_are_not_yet_registered, setup,
+			test_members_are_the_bootstrap_nodes_while_no_table_is_known, setup,
 			teardown),
 		cmocka_unit_test_setup_teardown(test_table_is_restored_after_restart, setup,
 						teardown),

@@ -271,22 +271,6 @@ static void test_lost_replica_is_recreated(void **state)
 	}
 }
 
-/* Bootstrap nodes register one at a time. Replicas on unregistered nodes must not be removed. */
-static void test_no_steps_while_bootstrap_nodes_register(void **state)
-{
-	(void)state;
-	bootstrap(3, auto_config);
-	fx->t.bootstrap_nodes = 1ull << 1;
-	fx->t.rows[2].state = fx->t.rows[3].state = NODE_STATE_NONE;
-	fx->missing[4] |= 1ull << 2;
-	run_for(60000);
-	assert_int_equal(fx->steps, 0);
-	fx->t.bootstrap_nodes = 1ull << 1 | 1ull << 2;
-	fx->t.rows[2].state = NODE_STATE_ACTIVE;
-	run_for(60000);
-	assert_int_equal(fx->steps, 0);
-}
-
 static void test_only_the_controller_reconciles(void **state)
 {
 	unsigned i;
@@ -863,7 +847,6 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(test_balanced_cluster_needs_no_steps),
 		T(test_lost_replica_is_recreated),
-		T(test_no_steps_while_bootstrap_nodes_register),
 		T(test_only_the_controller_reconciles),
 		T(test_cluster_grows_and_shrinks),
 		T(test_cluster_shrinks_to_one_node),

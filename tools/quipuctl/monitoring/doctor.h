@@ -82,8 +82,8 @@ void doctor_check_push(struct doctor *d);
 void doctor_check_media(struct doctor *d);
 void doctor_check_audit(struct doctor *d);
 
-/* Checks the placement of the replicas on n_members nodes. Called by doctor_run_checks(). */
-void doctor_check_placement(struct doctor *d, unsigned n_members);
+/* Checks the placement of the replicas. Called by doctor_run_checks(). */
+void doctor_check_placement(struct doctor *d);
 
 /* Prints what the loss of each rack would stop. */
 void doctor_print_racks(const struct doctor *d);

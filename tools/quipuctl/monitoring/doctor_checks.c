@@ -607,7 +607,7 @@ void doctor_run_checks(struct doctor *d)
 	check_keys_agree(d);
 	check_workers(d);
 	check_leader_balance(d, &members);
-	doctor_check_placement(d, members.n_members);
+	doctor_check_placement(d);
 	check_backup(d);
 	doctor_check_push(d);
 	doctor_check_media(d);

@@ -75,13 +75,10 @@ static void check_racks(struct doctor *d)
 	}
 }
 
-void doctor_check_placement(struct doctor *d, unsigned n_members)
+void doctor_check_placement(struct doctor *d)
 {
 	uint64_t voters = ctl_uint(d->node_list, "factor");
 
-	/* A new cluster adds its nodes to the node table one by one. */
-	if (json_array_size(json_object_get(d->node_list, "nodes")) < n_members)
-		return;
 	if (voters && voters % 2 == 0)
 		doctor_report(d, DOCTOR_EVEN_VOTERS, DOCTOR_WARN, "cluster",
 			      "each shard has %" PRIu64 " voters", voters);
