@@ -403,6 +403,8 @@ void resend_on_acknowledged(struct quipu *q, struct msgrow *row)
 	if (!sessions_is_after_restore(q->sessions))
 		return;
 	row->flags |= ROW_AFTER_RESTORE;
+	if (!is_group_id(row->conversation))
+		return;
 	/* A group's messages are stored in order, so no later one precedes this replay either. */
 	db_exec(q->db, "DELETE FROM lost_admissions WHERE conversation = ? AND replay <= ?", "ii",
 		row->conversation, row->lamport);
