@@ -367,6 +367,20 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 
 #define SENT_SINCE " FROM messages INDEXED BY messages_settled WHERE settled <> 0 AND settled >= ?"
 
+/* Deletes the group's row of `lost_admissions` if it can mark no further message. `acked_id` and
+ * `lamport` are those of a message that is being acknowledged, or 0. A group's messages are stored
+ * in order, so if that one follows the replay, all later ones do. */
+static void prune_lost_admission(struct quipu *q, uint64_t group, uint64_t acked_id,
+				 uint64_t lamport)
+{
+	db_exec(q->db,
+		"DELETE FROM lost_admissions WHERE conversation = ?1 AND (replay <= ?2"
+		" OR NOT EXISTS (SELECT 1 FROM messages INDEXED BY messages_conversation"
+		" WHERE conversation = ?1 AND lane IN (?3, ?4) AND position >= ?5"
+		" AND position < ?5 + id_end AND id <> ?6))",
+		"iiiiii", group, lamport, LANE_VISIBLE, LANE_CONTROL, POSITION_PENDING, acked_id);
+}
+
 /* The new member must not get these messages, because a faked restore would otherwise give it
  * those from before its admission. A message that was queued after the change had been applied here
  * has not missed it, and one that precedes the original was not meant for it. */
@@ -374,9 +388,10 @@ void resend_on_lost_admission(struct quipu *q, const struct msgrow *change, uint
 {
 	bool applied = change->id && change->lane != LANE_HIDDEN && !(change->flags & ROW_IMPORTED);
 	uint64_t original = change->flags & ROW_UNPLACED ? 0 : change->lamport;
-	uint64_t id_end = applied ? change->id : (uint64_t)INT64_MAX;
+	uint64_t id_end = applied ? change->id : counter_get(q, COUNTER_CHANGES) + 1;
 	struct msgrow row = { .settled = counter_get(q, COUNTER_CHECKED) };
 
+	prune_lost_admission(q, change->conversation, 0, 0);
 	/* For outstanding acknowledgements. A further notice only widens the bounds. */
 	db_exec(q->db,
 		"INSERT INTO lost_admissions SELECT conversation, ?, ?, ?"
@@ -405,14 +420,12 @@ void resend_on_acknowledged(struct quipu *q, struct msgrow *row)
 	row->flags |= ROW_AFTER_RESTORE;
 	if (!is_group_id(row->conversation))
 		return;
-	/* A group's messages are stored in order, so no later one precedes this replay either. */
-	db_exec(q->db, "DELETE FROM lost_admissions WHERE conversation = ? AND replay <= ?", "ii",
-		row->conversation, row->lamport);
 	if (db_scalar(q->db,
 		      "SELECT 1 FROM lost_admissions"
-		      " WHERE conversation = ? AND original < ? AND id_end > ?",
-		      "iii", row->conversation, row->lamport, row->id))
+		      " WHERE conversation = ? AND original < ? AND replay > ? AND id_end > ?",
+		      "iiii", row->conversation, row->lamport, row->lamport, row->id))
 		snprintf(row->problem, sizeof row->problem, "not-resent");
+	prune_lost_admission(q, row->conversation, row->id, row->lamport);
 }
 
 /* Treats the messages as if the account had requested them. Unless it has, they are free: their

@@ -940,6 +940,36 @@ static void second_replay_keeps_the_bounds_for_a_late_acknowledgement(void **sta
 	assert_string_equal(row_of(id).problem, "not-resent");
 }
 
+static void bounds_of_a_replayed_admission_end_with_its_pending_messages(void **state)
+{
+	(void)state;
+	follow_restore();
+	for (uint64_t rejected = 0; rejected < 2; rejected++) {
+		uint64_t id = runtime_fixture_send(&f, GROUP, "x"), lamport = ++f.lamport;
+		uint64_t early, early_lamport;
+		const struct groupchange *admission;
+
+		deliver_notice(GROUPCHANGE_ADD, BOB + 2 + rejected, CLIENT_RECORD_REPLAYED);
+		if (rejected)
+			runtime_fixture_settle(&f, id, "refused");
+		else
+			acknowledge_at(id, lamport);
+
+		early = runtime_fixture_send(&f, GROUP, "stored before the original");
+		early_lamport = ++f.lamport;
+		admission = deliver_notice(GROUPCHANGE_ADD, BOB + rejected, 0);
+		change_group(GROUPCHANGE_ADD, BOB + rejected);
+		id = runtime_fixture_send(&f, GROUP, "queued after the change was applied");
+		lamport = ++f.lamport;
+		deliver_change(admission, CLIENT_RECORD_REPLAYED);
+		acknowledge_at(early, early_lamport);
+		acknowledge_at(id, lamport);
+		assert_string_equal(row_of(early).problem, "");
+		assert_string_equal(row_of(id).problem, "");
+		assert_int_equal(db_scalar(f.q->db, "SELECT count(*) FROM lost_admissions", ""), 0);
+	}
+}
+
 static void late_acknowledgement_marks_no_message_that_has_reached_the_new_member(void **state)
 {
 	const struct groupchange *admission;
@@ -1177,6 +1207,7 @@ int main(void)
 		T(other_changes_after_a_restore_mark_no_message),
 		T(replayed_admission_marks_a_message_whose_acknowledgement_is_late),
 		T(second_replay_keeps_the_bounds_for_a_late_acknowledgement),
+		T(bounds_of_a_replayed_admission_end_with_its_pending_messages),
 		T(late_acknowledgement_marks_no_message_that_has_reached_the_new_member),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
 		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
