@@ -904,26 +904,57 @@ static void acknowledge_at(uint64_t id, uint64_t lamport)
 		&f, &(struct delivery_event){ .type = DELIVERY_EV_SETTLED, .settled = &d });
 }
 
+enum applied { NOT_APPLIED, APPLIED_BEFORE_REPLAY, APPLIED_AFTER_REPLAY };
+
+/* The server stores three messages before the replay, and their acknowledgements follow it. */
+static void check_late_acknowledgements(bool has_first_notice, enum applied applied)
+{
+	uint64_t ids[3], lamports[3];
+	struct groupchange c;
+
+	follow_restore();
+	sign_next_change(&c, GROUPCHANGE_ADD, BOB);
+	for (size_t i = 0; i < 3; i++) {
+		if (i == 1 && has_first_notice)
+			deliver_change(&c, 0);
+		if (i == 2 && applied == APPLIED_BEFORE_REPLAY)
+			change_group(GROUPCHANGE_ADD, BOB);
+		ids[i] = runtime_fixture_send(&f, GROUP, "x");
+		lamports[i] = ++f.lamport;
+	}
+	deliver_change(&c, CLIENT_RECORD_REPLAYED);
+	if (applied == APPLIED_AFTER_REPLAY)
+		change_group(GROUPCHANGE_ADD, BOB);
+	for (size_t i = 0; i < 3; i++)
+		acknowledge_at(ids[i], lamports[i]);
+	assert_string_equal(row_of(ids[0]).problem, has_first_notice ? "" : "not-resent");
+	assert_string_equal(row_of(ids[1]).problem, "not-resent");
+	assert_string_equal(row_of(ids[2]).problem,
+			    applied == APPLIED_BEFORE_REPLAY ? "" : "not-resent");
+}
+
 static void replayed_admission_marks_a_message_whose_acknowledgement_is_late(void **state)
 {
-	(void)state;
-	follow_restore();
-	for (uint64_t i = 0; i < 4; i++) {
-		bool verified = i & 1, first_notice_has_arrived = i & 2;
-		struct groupchange c;
-		uint64_t id, lamport;
+	for (int has_first_notice = 0; has_first_notice < 2; has_first_notice++)
+		for (enum applied a = NOT_APPLIED; a <= APPLIED_AFTER_REPLAY; a++) {
+			check_late_acknowledgements(has_first_notice, a);
+			teardown(state);
+			setup(state);
+		}
+}
 
-		sign_next_change(&c, GROUPCHANGE_ADD, BOB + i);
-		if (first_notice_has_arrived)
-			deliver_change(&c, 0);
-		id = runtime_fixture_send(&f, GROUP, "x");
-		lamport = ++f.lamport;
-		deliver_change(&c, CLIENT_RECORD_REPLAYED);
-		if (verified)
-			change_group(GROUPCHANGE_ADD, BOB + i);
-		acknowledge_at(id, lamport);
-		assert_string_equal(row_of(id).problem, "not-resent");
-	}
+static void replayed_admission_marks_a_reaction_whose_acknowledgement_is_late(void **state)
+{
+	struct quipu_sent reaction;
+	uint64_t lamport;
+
+	(void)state;
+	AZ(quipu_react(f.q, sent(GROUP, "x"), "y", &reaction, NULL));
+	follow_restore();
+	lamport = ++f.lamport;
+	deliver_notice(GROUPCHANGE_ADD, BOB, CLIENT_RECORD_REPLAYED);
+	acknowledge_at(reaction.id, lamport);
+	assert_string_equal(row_of(reaction.id).problem, "not-resent");
 }
 
 static void second_replay_keeps_the_bounds_for_a_late_acknowledgement(void **state)
@@ -1206,6 +1237,7 @@ int main(void)
 		T(replayed_admission_marks_a_message_although_it_was_imported),
 		T(other_changes_after_a_restore_mark_no_message),
 		T(replayed_admission_marks_a_message_whose_acknowledgement_is_late),
+		T(replayed_admission_marks_a_reaction_whose_acknowledgement_is_late),
 		T(second_replay_keeps_the_bounds_for_a_late_acknowledgement),
 		T(bounds_of_a_replayed_admission_end_with_its_pending_messages),
 		T(late_acknowledgement_marks_no_message_that_has_reached_the_new_member),
