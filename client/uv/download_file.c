@@ -1,6 +1,7 @@
 /* Writes an attachment to a partial file for quipu_download(), and renames that to a safe name. */
 #include "client/uv/download_file.h"
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/os/file.h"
 
@@ -190,8 +191,10 @@ void download_file_close(struct download_file *file)
 {
 	if (!file)
 		return;
-	if (file->partial && file->dir_fd >= 0)
+	if (file->partial) {
+		AN(file->dir_fd >= 0);
 		unlinkat(file->dir_fd, file->part_name, 0);
+	}
 	if (file->fd >= 0)
 		close(file->fd);
 	if (file->dir_fd >= 0)

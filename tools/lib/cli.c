@@ -358,6 +358,7 @@ static void scan_arguments(struct scan *scan, int argc, char **argv)
 
 static int reject_misplaced_option(const char *word)
 {
+	AN(command); /* only a command has free text */
 	bool after_command = command->text_from > 1;
 	const char *before = after_command ? command->args : command->name;
 
@@ -420,7 +421,7 @@ static int process_call(const struct cli_call *call, const struct scan *scan, vo
 
 	if (scan->error)
 		return reject_option(scan);
-	if (command && scan->misplaced)
+	if (scan->misplaced)
 		return reject_misplaced_option(scan->misplaced);
 	if (needs_command && call->argc > 0)
 		return reject_command(call->argv[0]);
