@@ -220,6 +220,12 @@ test('a reaction to my message notifies until its chat is opened', async ({ newU
   await alice.send(bob, 'Lunch?');
   const last = async () => (await bob.engine.getConversation({ conversation: alice.id })).last;
   await expect.poll(last, POLL).toBeTruthy();
+  // Until the worker is registered, getRegistration() returns the app's own worker, or nothing.
+  const activeScope = async () => {
+    const worker = await navigator.serviceWorker.getRegistration('notifications/default/');
+    return worker?.active ? worker.scope : '';
+  };
+  await expect.poll(() => alice.page.evaluate(activeScope), POLL).toContain('/notifications/');
   // Chromium forgets a notification that the app shows during one of these calls.
   await alice.page.evaluate(async () => {
     const worker = (await navigator.serviceWorker.getRegistration('notifications/default/'))!;
