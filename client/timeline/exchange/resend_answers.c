@@ -367,6 +367,11 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 
 #define SENT_SINCE " FROM messages INDEXED BY messages_settled WHERE settled <> 0 AND settled >= ?"
 
+/* The pending messages of conversation ?1, including cancelled ones that may have been stored. */
+#define PENDING_IN_CONVERSATION                                   \
+	" FROM messages INDEXED BY messages_task WHERE task <> 0" \
+	" AND task IN (?2, ?3) AND conversation = ?1"
+
 /* Deletes the group's row of `lost_admissions` if it can mark no further message. `acked_id` and
  * `lamport` are those of a message that is being acknowledged, or 0. A group's messages are stored
  * in order, so if that one follows the replay, all later ones do. */
@@ -374,11 +379,10 @@ static void prune_lost_admission(struct quipu *q, uint64_t group, uint64_t acked
 				 uint64_t lamport)
 {
 	db_exec(q->db,
-		"DELETE FROM lost_admissions WHERE conversation = ?1 AND (replay <= ?2"
-		" OR NOT EXISTS (SELECT 1 FROM messages INDEXED BY messages_conversation"
-		" WHERE conversation = ?1 AND lane IN (?3, ?4) AND position >= ?5"
-		" AND position < ?5 + id_end AND id <> ?6))",
-		"iiiiii", group, lamport, LANE_VISIBLE, LANE_CONTROL, POSITION_PENDING, acked_id);
+		"DELETE FROM lost_admissions WHERE conversation = ?1 AND (replay <= ?4"
+		" OR NOT EXISTS (SELECT 1" PENDING_IN_CONVERSATION
+		" AND id < id_end AND id <> ?5))",
+		"iiiii", group, TASK_QUEUED, TASK_OUTBOX, lamport, acked_id);
 }
 
 /* The new member must not get these messages, because a faked restore would otherwise give it
@@ -394,13 +398,12 @@ void resend_on_lost_admission(struct quipu *q, const struct msgrow *change, uint
 	prune_lost_admission(q, change->conversation, 0, 0);
 	/* For outstanding acknowledgements. A further notice only widens the bounds. */
 	db_exec(q->db,
-		"INSERT INTO lost_admissions SELECT conversation, ?, ?, ?"
-		" FROM messages INDEXED BY messages_conversation"
-		" WHERE conversation = ? AND lane IN (?, ?) AND position >= ? LIMIT 1"
+		"INSERT INTO lost_admissions"
+		" SELECT conversation, ?4, ?5, ?6" PENDING_IN_CONVERSATION " LIMIT 1"
 		" ON CONFLICT DO UPDATE SET original = min(original, excluded.original),"
 		" replay = max(replay, excluded.replay), id_end = max(id_end, excluded.id_end)",
-		"iiiiiii", original, min_u64(lamport, LAMPORT_MAX), id_end, change->conversation,
-		LANE_VISIBLE, LANE_CONTROL, POSITION_PENDING);
+		"iiiiii", change->conversation, TASK_QUEUED, TASK_OUTBOX, original,
+		min_u64(lamport, LAMPORT_MAX), id_end);
 	while (msgrow_get(q,
 			  db_scalar(q->db,
 				    "SELECT id" SENT_SINCE " AND conversation = ? AND flags & ?"

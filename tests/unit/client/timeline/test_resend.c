@@ -957,6 +957,28 @@ static void replayed_admission_marks_a_reaction_whose_acknowledgement_is_late(vo
 	assert_string_equal(row_of(reaction.id).problem, "not-resent");
 }
 
+/* The message is visible again if its deletion is rejected. */
+static void replayed_admission_marks_a_cancelled_message_that_had_been_stored(void **state)
+{
+	uint64_t ids[2], lamports[2];
+
+	(void)state;
+	follow_restore();
+	for (size_t i = 0; i < 2; i++) {
+		ids[i] = runtime_fixture_send(&f, GROUP, "x");
+		lamports[i] = ++f.lamport;
+	}
+	runtime_fixture_advance(&f, 0);
+	/* With an unknown entry ID the engine settles nothing, as for a transmitted message. */
+	db_exec(f.db, "UPDATE messages SET seq = 77 WHERE id = ?", "i", ids[1]);
+	deliver_notice(GROUPCHANGE_ADD, BOB, CLIENT_RECORD_REPLAYED);
+	assert_int_equal(quipu_cancel_message(f.q, ids[1], NULL), 0);
+	for (size_t i = 0; i < 2; i++) {
+		acknowledge_at(ids[i], lamports[i]);
+		assert_string_equal(row_of(ids[i]).problem, "not-resent");
+	}
+}
+
 static void second_replay_keeps_the_bounds_for_a_late_acknowledgement(void **state)
 {
 	uint64_t id, lamport;
@@ -1238,6 +1260,7 @@ int main(void)
 		T(other_changes_after_a_restore_mark_no_message),
 		T(replayed_admission_marks_a_message_whose_acknowledgement_is_late),
 		T(replayed_admission_marks_a_reaction_whose_acknowledgement_is_late),
+		T(replayed_admission_marks_a_cancelled_message_that_had_been_stored),
 		T(second_replay_keeps_the_bounds_for_a_late_acknowledgement),
 		T(bounds_of_a_replayed_admission_end_with_its_pending_messages),
 		T(late_acknowledgement_marks_no_message_that_has_reached_the_new_member),
