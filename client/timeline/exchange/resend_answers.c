@@ -411,7 +411,8 @@ void resend_on_lost_admission(struct quipu *q, const struct msgrow *change, uint
 				    "iiiiii", row.settled + 1, change->conversation,
 				    ROW_AFTER_RESTORE, original, lamport, id_end),
 			  &row))
-		if (!is_withdrawn(q, &row))
+		/* A deletion that is only pending may yet be rejected. */
+		if (row.lane != LANE_HIDDEN && !row.deleted_by)
 			mark_not_resent(q, &row);
 }
 

@@ -843,6 +843,20 @@ static void replayed_admission_marks_the_messages_since_the_restore(void **state
 	assert_string_equal(row_of(sent(GROUP, "later")).problem, "");
 }
 
+static void replayed_admission_marks_a_message_whose_deletion_is_then_rejected(void **state)
+{
+	struct quipu_sent deletion;
+	uint64_t id;
+
+	(void)state;
+	follow_restore();
+	id = sent(GROUP, "x");
+	AZ(quipu_delete(f.q, id, &deletion, NULL));
+	deliver_notice(GROUPCHANGE_ADD, BOB, CLIENT_RECORD_REPLAYED);
+	runtime_fixture_settle(&f, deletion.id, "refused");
+	assert_string_equal(row_of(id).problem, "not-resent");
+}
+
 static void other_changes_after_a_restore_mark_no_message(void **state)
 {
 	const struct groupchange *admission;
@@ -1257,6 +1271,7 @@ int main(void)
 		T(replayed_admission_marks_the_messages_since_the_restore),
 		T(replayed_admission_marks_a_message_although_its_first_notice_has_arrived),
 		T(replayed_admission_marks_a_message_although_it_was_imported),
+		T(replayed_admission_marks_a_message_whose_deletion_is_then_rejected),
 		T(other_changes_after_a_restore_mark_no_message),
 		T(replayed_admission_marks_a_message_whose_acknowledgement_is_late),
 		T(replayed_admission_marks_a_reaction_whose_acknowledgement_is_late),
