@@ -348,11 +348,16 @@ static bool check_state_change(struct admin_req *r, unsigned id, enum node_state
 	return false;
 }
 
+#define NODE_UPDATE_ATTEMPTS 4 /* reads of the table per request */
+
 struct node_update {
 	struct node_row row; /* the proposed command points into it */
 	enum node_state previous;
 	enum node_op op;
+	unsigned attempts;
 };
+
+static void read_row(struct admin_req *r);
 
 static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum node_op *op)
 {
@@ -419,7 +424,7 @@ static void explain_wrong_state(struct admin_req *r, const struct node_update *u
 static void on_row_written(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	bool retried = c->outcome_unknown;
+	bool retried = c->outcome_unknown, conflict;
 	const struct node_update *update = r->state;
 	struct node_set_result written;
 
@@ -429,9 +434,13 @@ static void on_row_written(struct router_call *c, int err, const struct fsm_resu
 	if (!admin_finish_call(r, err, res))
 		return;
 	node_table_refresh(r->env->node);
+	/* Another request, or the node's registration, has changed the row since it was read. */
+	conflict = res->status == ST_CHANGED || (res->status == ST_EXISTS && !retried);
 	if (res->status == ST_WRONG_STATE)
 		explain_wrong_state(r, update);
-	else if (res->status == ST_EXISTS && !retried) /* another request made the same change */
+	else if (conflict && update->attempts < NODE_UPDATE_ATTEMPTS)
+		read_row(r);
+	else if (conflict)
 		admin_fail_status(r, ST_CHANGED);
 	else if (res->status && res->status != ST_EXISTS)
 		admin_fail_status(r, res->status);
@@ -471,18 +480,25 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 		c, 0, &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { update->op, *row } });
 }
 
-static void update_node(struct admin_req *r, uint64_t id)
+static void read_row(struct admin_req *r)
 {
-	struct router_call *c;
-	struct node_update *update;
+	struct node_update *update = r->state;
+	struct router_call *c = admin_new_call(r, on_table_read);
 
-	c = admin_new_call(r, on_table_read);
 	if (!c)
 		return;
-	update = admin_state(r, sizeof *update);
-	update->row.id = (uint16_t)id;
+	update->attempts++;
+	update->row = (struct node_row){ .id = update->row.id };
 	c->shard = 0;
 	router_query(r->env->router, c, SYSTEM_QUERY_NODES);
+}
+
+static void update_node(struct admin_req *r, uint64_t id)
+{
+	struct node_update *update = admin_state(r, sizeof *update);
+
+	update->row.id = (uint16_t)id;
+	read_row(r);
 }
 
 /* Removes a node from the table only if every shard is known to have no replica on it. */

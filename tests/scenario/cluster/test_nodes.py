@@ -103,8 +103,7 @@ def test_forgotten_bootstrap_node_is_refused_until_it_is_added_again():
         address = until(lambda: nodes(one).get(3), "the node table")["address"]
         ctl_output(one, "node", "decommission", "3", "--wait")
         three.kill()
-        if 3 in nodes(one):
-            ctl_output(one, "node", "forget", "3")
+        ctl_output(one, "node", "forget", "3")
         until(lambda: 3 not in nodes(one), "the removal")
         three.start(wait=False)
         one.process.wait_line("node 3 is not in the cluster")
@@ -222,6 +221,18 @@ def test_only_one_of_identical_conditional_changes_succeeds(fresh_node):
             version = nodes(fresh_node)[1]["version"]
             errors = {response.get("error") for response in pool.map(change, (a, b))}
             assert errors == {None, "version-conflict"}
+
+
+def test_unconditional_change_is_not_refused_because_of_a_concurrent_one(fresh_node):
+    def change(admin, state):
+        start.wait(WAIT_S)
+        admin("node-set", id=1, state=state)
+
+    start = threading.Barrier(2)
+    until(lambda: nodes(fresh_node), "the node table")
+    with ThreadPoolExecutor() as pool, Admin(fresh_node.data) as a, Admin(fresh_node.data) as b:
+        for _ in range(20):
+            list(pool.map(change, (a, b), ("cordoned", "active")))
 
 
 def test_only_uncordon_cancels_a_decommission(fresh_node):
