@@ -17,14 +17,17 @@
 
 /* ---- Planner input ----------------------------------------------------------------------- */
 
-/* A restore empties the rows, and each node registers its disk ID and its rack together. Removing
- * surplus replicas before that could leave a shard's majority in one rack. An address proves
- * nothing, because the local table may have it from the backup. */
-static bool awaits_restored_node(const struct node_table *table)
+/* In a new or restored cluster, each node registers its disk ID and its rack together. Removing
+ * surplus replicas before that could leave a shard's majority in one rack. The table's first
+ * changes create the rows, so a later version means that an operator has changed or added one. */
+static bool awaits_bootstrap_node(const struct node_table *table)
 {
-	for (unsigned id = 1; table->original_replicas && id <= BOOTSTRAP_ID_MAX; id++)
+	uint64_t initial_epoch = (uint64_t)__builtin_popcountll(table->bootstrap_nodes);
+
+	for (unsigned id = 1; id <= BOOTSTRAP_ID_MAX; id++)
 		if (node_mask_has(table->bootstrap_nodes, id) &&
-		    !node_row_has_disk(&table->rows[id]))
+		    !node_row_has_disk(&table->rows[id]) &&
+		    table->rows[id].version <= initial_epoch)
 			return true;
 	return false;
 }
@@ -36,7 +39,7 @@ bool reconcile_is_managed(const struct node_table *table, unsigned replicas)
 	if (!replicas)
 		replicas = table->original_replicas;
 	if (replicas && replicas < (unsigned)__builtin_popcountll(table->bootstrap_nodes) &&
-	    !awaits_restored_node(table))
+	    !awaits_bootstrap_node(table))
 		return true;
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		const struct node_row *m = &table->rows[id];

@@ -132,8 +132,8 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms);
 
 /* Returns false while the cluster consists of its bootstrap nodes, all active and on their
  * original disks, and either the configured value `replicas` gives each of them every shard, or one
- * of them has not started since a restore. Placement is then fixed, and the controller only
- * restores lost voters. */
+ * of them has not started since the cluster was created or restored. Placement is then fixed, and
+ * the controller only restores lost voters. */
 bool reconcile_is_managed(const struct node_table *table, unsigned replicas);
 
 /* Returns the target number of voters per shard, given the configured value `replicas`. */

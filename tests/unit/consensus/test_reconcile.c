@@ -160,6 +160,7 @@ static void set_node(uint16_t id, enum node_state s)
 	*m = (struct node_row){
 		.id = id, .state = s, .version = ++fx->t.epoch, .replaced = m->replaced
 	};
+	m->disk_id[0] = 1;
 	if (s != NODE_STATE_GONE)
 		node_set_add(&fx->up, id);
 	else
@@ -730,6 +731,36 @@ static void test_bootstrap_nodes_spread_fewer_replicas_across_changing_racks(voi
 	}
 }
 
+static void test_new_cluster_removes_no_voter_before_all_racks_are_known(void **state)
+{
+	(void)state;
+	bootstrap(9, (struct reconcile_config){ .replicas = 3 });
+	set_racks("aaabbbc");
+	fx->t.rows[8].disk_id[0] = fx->t.rows[9].disk_id[0] = 0;
+	run_for(60000);
+	assert_voters_per_shard(9);
+	fx->t.rows[8].disk_id[0] = fx->t.rows[9].disk_id[0] = 1;
+	set_racks("aaabbbccc");
+	run_for(300000);
+	assert_one_replica_per_rack();
+}
+
+static void test_bootstrap_node_that_is_added_again_does_not_stop_the_controller(void **state)
+{
+	(void)state;
+	bootstrap(5, (struct reconcile_config){ .replicas = 3 });
+	set_node(5, NODE_STATE_LEAVING);
+	run_for(300000);
+	assert_int_equal(replicas_on(5), 0);
+	set_node(5, NODE_STATE_NONE);
+	set_node(5, NODE_STATE_ACTIVE);
+	fx->t.rows[5].disk_id[0] = 0;
+	node_set_remove(&fx->up, 5);
+	assert_true(reconcile_is_managed(&fx->t, 3));
+	run_for(60000);
+	assert_voters_per_shard(3);
+}
+
 static void test_manual_placement_replaces_a_replica_within_its_rack(void **state)
 {
 	(void)state;
@@ -866,6 +897,8 @@ int main(void)
 		T(test_invalid_moves_are_rejected),
 		T(test_move_that_breaks_rack_diversity_is_rejected),
 		T(test_bootstrap_nodes_spread_fewer_replicas_across_changing_racks),
+		T(test_new_cluster_removes_no_voter_before_all_racks_are_known),
+		T(test_bootstrap_node_that_is_added_again_does_not_stop_the_controller),
 		T(test_manual_placement_replaces_a_replica_within_its_rack),
 		T(test_move_to_leaving_node_is_abandoned),
 		T(test_balance_request_spreads_leaders_once),
