@@ -687,6 +687,7 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 		return false;
 	}
 	row->successor = (uint16_t)successor;
+	row->version = t->epoch + 1;
 	return read_text_field(r, "rack", row->rack, sizeof row->rack, rack_name_valid);
 }
 

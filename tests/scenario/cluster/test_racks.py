@@ -37,6 +37,17 @@ def test_doctor_shows_what_each_rack_would_stop():
             node, "doctor", status=4)
 
 
+def test_dry_run_moves_replicas_to_a_bootstrap_node_that_is_added_again():
+    with Cluster(4, ["placement.replicas=3"], shards=4) as cluster:
+        node = cluster.nodes[1]
+        until(lambda: node.admin("node-list")["managed"], "all nodes to register")
+        ctl_output(node, "node", "decommission", "4", "--wait")
+        cluster.nodes[4].kill()
+        ctl_output(node, "node", "forget", "4")
+        plan = node.admin("plan", id=4, state="active", create=True)
+        assert any(step["op"] == "add" and step["node"] == 4 for step in plan["steps"])
+
+
 def test_replicas_follow_a_changed_rack_so_that_shards_survive_its_loss():
     cluster = Cluster(4, ["placement.replicas=3"], shards=2)
     for node, rack in zip(cluster.nodes.values(), "aabc"):
