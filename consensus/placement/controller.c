@@ -194,9 +194,7 @@ int controller_balance(struct node *n, struct err *e)
 	if (!is_controller(n))
 		return err_set(e, ERR_NOT_LEADER, "the node is no longer the controller");
 	if (!controller_manages_placement(n))
-		return err_set(e, ERR_INVALID,
-			       "placement is fixed while the cluster consists only of its "
-			       "active bootstrap nodes");
+		return err_set(e, ERR_INVALID, "placement is fixed while " RECONCILE_FIXED_WHILE);
 	reconcile_balance(&state_of(n)->reconciler, node_now_ms(n));
 	return 0;
 }

@@ -135,6 +135,10 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms);
  * of them has not started since the cluster was created or restored. Placement is then fixed, and
  * the controller only restores lost voters. */
 bool reconcile_is_managed(const struct node_table *table, unsigned replicas);
+/* The same condition, for error messages. */
+#define RECONCILE_FIXED_WHILE                                                            \
+	"the cluster consists of its active bootstrap nodes, and either each must hold " \
+	"every shard or one has not started yet"
 
 /* Returns the target number of voters per shard, given the configured value `replicas`. */
 unsigned reconcile_factor(const struct node_table *table, unsigned replicas);

@@ -94,8 +94,7 @@ static bool require_managed_placement(struct admin_req *r)
 			   "the cluster's node table has not been created yet; retry");
 	else if (!controller_manages_placement(r->env->node))
 		admin_fail(r, "rejected",
-			   "cannot change placement: it is fixed while the cluster "
-			   "consists of its bootstrap nodes and all of them are active");
+			   "cannot change placement: it is fixed while " RECONCILE_FIXED_WHILE);
 	else
 		return true;
 	return false;
