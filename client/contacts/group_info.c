@@ -144,11 +144,16 @@ void group_table_clear(struct quipu *q)
 	*t = (struct group_table){ .generation = t->generation };
 }
 
-void group_table_check_profiles(struct quipu *q)
+void group_table_check_profiles(struct quipu *q, uint64_t member)
 {
 	const struct group_table *t = group_table(q);
 
 	for (size_t i = 0; i < t->n; i++) {
+		const struct groupstate *s = member ? runtime_group_state(q, t->items[i]->id) :
+						      NULL;
+
+		if (member && !(s && groupstate_role(s, member)))
+			continue;
 		t->items[i]->profiles_ms = runtime_steady_ms(q);
 		t->items[i]->profile_checks = 0;
 		group_info_save(q, t->items[i]);

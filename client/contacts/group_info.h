@@ -70,8 +70,8 @@ struct group_table {
 /* Returns the device's table, loading it if necessary. */
 struct group_table *group_table(struct quipu *q);
 void group_table_clear(struct quipu *q);
-/* Makes the check of the members' profiles due in every group. */
-void group_table_check_profiles(struct quipu *q);
+/* Makes the check of the members' profiles due in the groups of `member`, or in all for 0. */
+void group_table_check_profiles(struct quipu *q, uint64_t member);
 
 /* The results are valid until the cache is dropped, which runtime_enter() may do. */
 struct group_info *group_info_find(struct quipu *q, uint64_t group);

@@ -168,7 +168,7 @@ static void finish_own(struct profile_op *o, uint64_t published)
 
 	profile_key_get(q, q->account, &k);
 	if (published && memcmp(k.key, o->key, sizeof k.key) != 0)
-		group_table_check_profiles(q);
+		group_table_check_profiles(q, 0);
 	k = (struct profile_key){ .version = published, .signer = o->signer };
 	memcpy(k.key, o->key, sizeof k.key);
 	if (published)

@@ -4,11 +4,13 @@
  * recipient fetches the profile if it has an older one. Profiles are ordered by the epoch of their
  * signer's device list, and then by version, because a stolen device may have published any version
  * before its removal. As with a group change, a list counts only if no later one is known. A
- * profile is deleted when the account's identity key changes. */
+ * profile is deleted when the account's pinned identity key changes. The account's next message
+ * brings the new one, and so does the table of a shared group (client/groups/member_profiles.c). */
 #include "base/alloc.h"
 #include "base/map.h"
 #include "base/token_bucket.h"
 #include "client/contacts/backoff.h"
+#include "client/contacts/group_info.h"
 #include "client/contacts/own_profile.h"
 #include "client/contacts/profile_fetch.h"
 #include "client/contacts/profiles.h"
@@ -316,12 +318,16 @@ bool profiles_merge_member(struct quipu *q, uint64_t account, const struct group
 void profiles_import(struct quipu *q, uint64_t account, const struct user_profile *p,
 		     const struct profile_key *key)
 {
+	const struct group_identity pinned = profile_pinned_identity(q, account);
 	struct profile_key k;
 
 	if (account == q->account) {
 		own_profile_import(q, p);
 		return;
 	}
+	/* The source may have missed a change of identity that this device has seen. */
+	if (pinned.list_epoch && !group_identity_equal(&key->signer, &pinned))
+		return;
 	profile_key_get(q, account, &k);
 	/* A known key may belong to a user who has registered the account since. */
 	if (!k.version)
@@ -399,6 +405,7 @@ static uint64_t obsolete_account(struct quipu *q, const struct sessions_event *e
 {
 	switch (ev->type) {
 	case SESSIONS_EV_IDENTITY:
+		return ev->pin_unchanged ? 0 : ev->account;
 	case SESSIONS_EV_FORGOTTEN:
 		return ev->account;
 	case SESSIONS_EV_NEW_CONTACT:
@@ -423,6 +430,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	/* An unsigned statement may hide a name, but must not make way for another identity's. */
 	if (ev->type == SESSIONS_EV_GROUP_CHANGE)
 		profile_key_put(q, account, &(struct profile_key){ .signer = k.signer });
+	if (k.version)
+		group_table_check_profiles(q, account);
 	prim_wipe(&k, sizeof k);
 	runtime_emit_change(q, QUIPU_EVENT_PROFILE, account);
 	peer = map_del(&q->profiles->peers, account);

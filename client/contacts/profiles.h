@@ -4,7 +4,8 @@
 
 #include "client/contacts/profile_store.h"
 
-/* Merges a profile from a backup or from another device of this account. *key may be zeros. */
+/* Merges a profile from a backup or from another device of this account. Another account's profile
+ * is ignored if a key other than key->signer is pinned. For this account, *key may be zeros. */
 void profiles_import(struct quipu *q, uint64_t account, const struct user_profile *p,
 		     const struct profile_key *key);
 

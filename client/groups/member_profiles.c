@@ -615,7 +615,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	if (ev->type == SESSIONS_EV_RESTORED)
 		restart_tables(q);
 	if (ev->type == SESSIONS_EV_STATE_KEY || ev->type == SESSIONS_EV_RESTORED)
-		group_table_check_profiles(q);
+		group_table_check_profiles(q, 0);
 }
 
 static void on_open(struct quipu *q)

@@ -98,6 +98,7 @@ struct sessions_event {
 	uint64_t time_ms;
 	const struct client_record *record;
 	uint64_t former_identity; /* for SESSIONS_EV_IDENTITY: its tag, or 0 if that is unknown */
+	bool pin_unchanged;	  /* for SESSIONS_EV_IDENTITY: only an imported pin is different */
 };
 
 /* The user's decision about the conversation with an account or a group. */

@@ -51,12 +51,13 @@ static bool is_former_identity(const struct session_manager *m, uint64_t account
 
 /* `former` is the tag of the key that was replaced. */
 static void report_change(struct session_manager *m, const struct sessions_peer *peer,
-			  uint64_t former, const char *reason)
+			  uint64_t former, bool pin_unchanged, const char *reason)
 {
 	const struct sessions_event ev = { .type = SESSIONS_EV_IDENTITY,
 					   .account = peer->account,
 					   .reason = reason,
-					   .former_identity = former };
+					   .former_identity = former,
+					   .pin_unchanged = pin_unchanged };
 
 	if (m->cfg.event)
 		m->cfg.event(m->cfg.arg, &ev);
@@ -115,7 +116,7 @@ static void pin_first_list(struct session_manager *m, struct sessions_peer *peer
 	if (peer->account == m->cfg.account)
 		m->own->unlisted = false;
 	else if (changed)
-		report_change(m, peer, imported,
+		report_change(m, peer, imported, false,
 			      imported ? NULL :
 					 "this device's copy of the previous key was corrupt");
 	else
@@ -203,7 +204,7 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 		remember_former_identity(m, peer->account, peer->list.fingerprint,
 					 peer->list.epoch);
 		pin_list(m, peer, &l);
-		report_change(m, peer, former,
+		report_change(m, peer, former, false,
 			      step == DEVLIST_ROTATED ? "signed by the previous identity key" :
 							NULL);
 		return 0;
@@ -247,6 +248,6 @@ void sessions_import_pin(struct session_manager *m, uint64_t account,
 		remember_former_identity(m, account, pin->fingerprint, 0);
 	inbound_lookup(m, account, ORIGIN_CONTACT);
 	if (!reported)
-		report_change(m, peer, sessions_identity_tag(pin->fingerprint),
+		report_change(m, peer, sessions_identity_tag(pin->fingerprint), true,
 			      "another device or a backup has a different key");
 }
