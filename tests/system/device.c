@@ -90,6 +90,12 @@ struct device *random_device(const struct user *u)
 
 /* ---- Starting and ending ----------------------------------------------------------------- */
 
+bool alert_has_cause(const struct device *d, const struct quipu_error *alert)
+{
+	return d->deceived ||
+	       (d->got_stale_record && strstr(alert->message, "key log from before the restore"));
+}
+
 static void on_event(struct quipu *q, const struct quipu_event *event, void *arg)
 {
 	struct device *d = arg;
@@ -107,7 +113,7 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 	/* No device is ever copied or restored, so only the server can give cause. */
 	if (event->type == QUIPU_EVENT_SECURITY &&
 	    (!strcmp(error->name, "alarm") || !strcmp(error->name, "group-conflict")) &&
-	    device_is_active(d) && !d->deceived)
+	    device_is_active(d) && !alert_has_cause(d, error))
 		violation("%s raised a false alarm: %s", d->name, error->message);
 	if (event->type == QUIPU_EVENT_STATE && event->state == QUIPU_STATE_STOPPED &&
 	    device_is_active(d))

@@ -68,12 +68,13 @@ struct device {
 	bool joined;   /* registration or linking has completed */
 	bool restored; /* it has registered with a recovery key */
 	bool retired;  /* its removal has begun, so that nothing more is expected of it */
-	bool missed_messages; /* it was retired once, or away for longer than the TTL */
-	bool switched_off;    /* the application does not restart */
-	bool offline;	      /* connections and requests fail at once */
-	bool silenced;	      /* connections and requests get no response */
-	bool deceived;	      /* a hostile server has given it a reason for a security alert */
-	const char *withheld; /* requests that start with this method and path fail, or NULL */
+	bool missed_messages;  /* it was retired once, or away for longer than the TTL */
+	bool switched_off;     /* the application does not restart */
+	bool offline;	       /* connections and requests fail at once */
+	bool silenced;	       /* connections and requests get no response */
+	bool deceived;	       /* a hostile server has given it a reason for a security alert */
+	bool got_stale_record; /* the server has replayed a direct message from before a restore */
+	const char *withheld;  /* requests that start with this method and path fail, or NULL */
 	struct device *linked_by;
 	uint64_t joined_us;
 	struct sqlite_sim *disk;
@@ -249,6 +250,7 @@ extern struct world {
 	struct device devices[WORLD_DEVICES_MAX];
 	struct message messages[MESSAGES_MAX];
 	unsigned n_users, n_devices, n_messages, n_restores;
+	uint64_t restored_ms; /* the server's Unix time at the latest restore, or 0 */
 } world;
 
 #define FOR_USERS(u) for (struct user *u = world.users; u < world.users + world.n_users; u++)
@@ -408,6 +410,10 @@ struct message *message_of(const struct quipu_message *row);
 uint64_t conversation_of(const struct message *m, const struct user *u);
 /* A message that is repeated after a restore gets a later place, unless a block drops it. */
 bool message_may_keep_first_place(const struct message *m, const struct device *d);
+/* Returns true if a hostile server has given `d` a reason for this security alert. */
+bool alert_has_cause(const struct device *d, const struct quipu_error *alert);
+/* Returns true if `d` reports a row as not resent, and a leap of its clock has given it cause. */
+bool is_not_resent_after_leap(const struct device *d, const struct quipu_message *row);
 /* Cancels a pending message, if its sender is running. */
 void message_cancel(struct message *m);
 /* Releases devices from the duty to show a message. Each `reason` is counted in the summary. */

@@ -104,8 +104,13 @@ void group_server_replay(struct victim *v)
 		wire_set(&w, W_FROM, impostor->account);
 		wire_set(&w, W_DEV, impostor->device);
 	}
-	if (deliver(v, &w))
-		count("hostile server: records replayed");
+	if (!deliver(v, &w))
+		return;
+	count("hostile server: records replayed");
+	/* An honest server delivers a direct message from the backup before the device catches up.
+	 * If it comes later, its head of the former key log is a reason for an alert. */
+	if (!wire_u(&w, W_GROUP) && wire_u(&w, W_TIME) < world.restored_ms)
+		v->d->got_stale_record = true;
 }
 
 /* ---- Responses --------------------------------------------------------------------------- */

@@ -104,7 +104,7 @@ static void on_event(struct device *d, const struct quipu_event *event)
 {
 	if (!victim_of(d) || event->type != QUIPU_EVENT_SECURITY)
 		return;
-	if ((!strcmp(event->error->name, "alarm") && !d->deceived) ||
+	if ((!strcmp(event->error->name, "alarm") && !alert_has_cause(d, event->error)) ||
 	    (!strcmp(event->error->name, "group-conflict") && !cast.conflicting))
 		violation("%s raised a false alarm: %s", d->name, event->error->message);
 }

@@ -24,6 +24,7 @@ static struct item {
 	uint32_t devices;	  /* those of both users when it was sent */
 	uint32_t cast[USERS_MAX]; /* bit n is set if the user has voted with the choices n */
 	bool sent;
+	bool control_lost; /* a control message for it was not resent, after a leap of a clock */
 	uint32_t shown_on; /* devices that have shown the view-once content */
 	struct {
 		uint64_t id;	/* 0 if the latest survey() has not found it */
@@ -79,6 +80,19 @@ static void observe(struct device *d, const struct quipu_message *row)
 		    (row->location && (row->location->latitude != place.latitude ||
 				       row->location->longitude != place.longitude)))
 			violation("%s shows k%td with the wrong content", d->name, it - items);
+	}
+}
+
+static void on_event(struct device *d, const struct quipu_event *event)
+{
+	const struct quipu_message *row = event->message;
+
+	if (!row || !row->control || !is_not_resent_after_leap(d, row))
+		return;
+	FOR_ITEMS(it)
+	if (!memcmp(it->mid, row->target.mid, sizeof it->mid)) {
+		it->control_lost = true;
+		count("exempt: control not resent after a leap");
 	}
 }
 
@@ -277,9 +291,10 @@ static void check_item(const struct item *it)
 			continue;
 		first = first ? first : d;
 		expect(it->on[d->index].id, "%s does not show k%td", d->name, it - items);
-		expect(it->on[d->index].state == it->on[first->index].state,
+		expect(it->control_lost || it->on[d->index].state == it->on[first->index].state,
 		       "%s and %s show different states of k%td", first->name, d->name, it - items);
-		if (!it->shown_on || !msgrow_get(d->q, it->on[d->index].id, &row))
+		if (!(it->shown_on & (it->control_lost ? BIT(d) : UINT32_MAX)) ||
+		    !msgrow_get(d->q, it->on[d->index].id, &row))
 			continue;
 		/* In a group, the author keeps the key for resends to other members. */
 		expect(!row.attachment &&
@@ -307,4 +322,5 @@ const struct workload kinds_workload = {
 	.pause_us = 400 * MS,
 	.calm = calm,
 	.check = check,
+	.on_event = on_event,
 };

@@ -317,6 +317,7 @@ static void replace_cluster(struct disk_sim **disks)
 	trace("the cluster is restored");
 	count("restores");
 	world.n_restores++;
+	world.restored_ms = clock_wall_ms(&world.cluster.sim.clock);
 	for (unsigned i = 1; i <= world.config.nodes; i++) {
 		if (sim_cluster_is_up(&world.cluster, i))
 			sim_cluster_crash(&world.cluster, i, SIM_CRASH_POWER);

@@ -68,6 +68,11 @@ static void on_send(struct message *m)
 }
 
 /* A sender cannot distinguish such a leap from a server that lies about the time (decision 65). */
+bool is_not_resent_after_leap(const struct device *d, const struct quipu_message *row)
+{
+	return clocks[d->index].leapt && !strcmp(row->problem, "not-resent");
+}
+
 static void on_event(struct device *d, const struct quipu_event *event)
 {
 	const struct quipu_message *row = event->message;
@@ -75,7 +80,7 @@ static void on_event(struct device *d, const struct quipu_event *event)
 	if (!row || (row->kind != QUIPU_MESSAGE_UNDECRYPTABLE && !row->problem[0]))
 		return;
 	FOR_MESSAGES(m) {
-		if (row->control && clocks[d->index].leapt && !strcmp(row->problem, "not-resent") &&
+		if (row->control && is_not_resent_after_leap(d, row) &&
 		    !memcmp(m->mid, row->target.mid, sizeof m->mid)) {
 			m->control_lost = true;
 			count("exempt: control not resent after a leap");
