@@ -1,9 +1,9 @@
 /* Applies changes to the node table, which the metadata shard stores as one row per node.
  *
  * The command that creates the cluster adds all bootstrap nodes, so the table never lists only some
- * of them. Each later change is a compare-and-set on the row's version. The new version is the
- * table's epoch, which every change increments, so versions are never reused. Row 0 holds that
- * epoch.
+ * of them. Their rows get the versions 1 to N, by which reconcile.c recognizes an unchanged one.
+ * Each later change is a compare-and-set on the row's version. The new version is the table's
+ * epoch, which every change increments, so versions are never reused. Row 0 holds that epoch.
  *
  * The revoked certificates and the requested replica moves share the epoch, so that they reach
  * every node with the table. */

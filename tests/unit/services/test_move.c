@@ -408,8 +408,8 @@ static void copy_keeps_to_the_rate_limit(void **state)
 	(void)state;
 	cluster->cfg.node.snapshot_rate = 2 * BODY_MAX;
 	restart_nodes();
-	run_for(10 *
-		S); /* until the leaders are balanced: a new one sends its first chunk at once */
+	/* A new leader sends its first chunk at once, so the balancing of leaders must be over. */
+	run_for(10 * S);
 	for (uint64_t seq = 1; seq <= 10; seq++)
 		send_message(seq, BODY_MAX);
 	start_us = cluster->sim.now_us;
