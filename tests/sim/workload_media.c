@@ -5,7 +5,10 @@
  *
  * Each uploader tracks its own files, so it can predict quota rejections. At the end, the shard's
  * file states and usage must match the uploader's, and both stores must hold exactly the files
- * that were finished and not dropped. */
+ * that were finished and not dropped.
+ *
+ * An attempt with an unknown outcome can be applied late (decision 78). If it creates an upload
+ * that was rejected or dropped meanwhile, that upload is abandoned and still counts. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -47,6 +50,7 @@ struct uploader {
 	struct file *current; /* target of the current operation, or NULL if idle */
 	enum { OP_CREATE, OP_FINISH, OP_DROP, OP_SWEEP, OP_REQUEUE } op;
 	bool in_flight;
+	struct buf uncertain; /* a struct file for each creation that had an unknown outcome */
 	unsigned node, generation;
 };
 
@@ -60,16 +64,63 @@ struct media_workload {
 
 static const uint8_t digest[SHA256_LEN];
 
-static void compute_usage(const struct uploader *u, uint64_t *bytes, uint32_t *objects)
+/* Returns UINT8_MAX if the replica does not own the account. */
+static uint8_t query_file_state(struct fsm *m, const uint8_t id[MEDIA_ID])
 {
-	unsigned i;
+	struct media_get_states_response res;
 
+	if (!media_routing_key(id)) /* the file has no ID yet */
+		return MEDIA_NONE;
+	res = READ(m, media_get_states, { id, MEDIA_ID });
+	AN(res.status >= 0);
+	return res.status ? UINT8_MAX : res.states[0];
+}
+
+static bool is_live(const struct file *f)
+{
+	return f->state == MEDIA_PENDING || f->state == MEDIA_FINAL;
+}
+
+static bool is_uncertain(const struct uploader *u, const uint8_t id[MEDIA_ID])
+{
+	for (size_t at = 0; at < u->uncertain.len; at += sizeof(struct file))
+		if (!memcmp(((const struct file *)(u->uncertain.data + at))->id, id, MEDIA_ID))
+			return true;
+	return false;
+}
+
+static void on_unknown_outcome(struct uploader *u)
+{
+	if (u->op == OP_CREATE && !is_uncertain(u, u->current->id))
+		buf_put(&u->uncertain, u->current, sizeof *u->current);
+}
+
+static bool is_abandoned(const struct uploader *u, struct fsm *m, const uint8_t id[MEDIA_ID])
+{
+	for (const struct file *f = u->files; f < u->files + FILES; f++)
+		if ((is_live(f) || f == u->current) && !memcmp(f->id, id, MEDIA_ID))
+			return false;
+	return is_uncertain(u, id) && query_file_state(m, id) == MEDIA_PENDING;
+}
+
+/* Includes the abandoned uploads that the replica `m` has, unless that is NULL. */
+static void compute_usage(const struct uploader *u, struct fsm *m, uint64_t *bytes,
+			  uint32_t *objects)
+{
 	*bytes = *objects = 0;
-	for (i = 0; i < FILES; i++)
-		if (u->files[i].state == MEDIA_PENDING || u->files[i].state == MEDIA_FINAL) {
-			*bytes += u->files[i].size;
+	for (const struct file *f = u->files; f < u->files + FILES; f++)
+		if (is_live(f)) {
+			*bytes += f->size;
 			++*objects;
 		}
+	for (size_t at = 0; m && at < u->uncertain.len; at += sizeof(struct file)) {
+		const struct file *f = (const struct file *)(u->uncertain.data + at);
+
+		if (is_abandoned(u, m, f->id)) {
+			*bytes += f->size;
+			++*objects;
+		}
+	}
 }
 
 /* Stores a file's contents, which must exist before OP_FINISH is proposed. */
@@ -110,14 +161,35 @@ static void begin_op(struct media_workload *all, struct uploader *u)
 	}
 }
 
-static void check_create_result(struct uploader *u, const struct fsm_result *res)
+static bool current_file_fits(const struct uploader *u, struct fsm *m)
 {
 	uint64_t bytes;
 	uint32_t objects;
-	bool fits;
 
-	compute_usage(u, &bytes, &objects);
-	fits = bytes + u->current->size <= QUOTA_BYTES && objects < QUOTA_OBJECTS;
+	compute_usage(u, m, &bytes, &objects);
+	return bytes + u->current->size <= QUOTA_BYTES && objects < QUOTA_OBJECTS;
+}
+
+static bool abandoned_uploads_fill_quota(const struct uploader *u)
+{
+	for (unsigned n = 1; n <= u->run->cluster.cfg.nodes; n++) {
+		struct node *node = u->run->cluster.nodes[n].node;
+		uint32_t shard = node ? node_shard_of(node, u->account) : 0;
+
+		if (node && run_replica_healthy(u->run, n, shard) &&
+		    !current_file_fits(u, &node_shard(node, shard)->fsm))
+			return true;
+	}
+	return false;
+}
+
+static void check_create_result(struct uploader *u, const struct fsm_result *res)
+{
+	bool fits = current_file_fits(u, NULL) && !(res->status && abandoned_uploads_fill_quota(u));
+	uint64_t bytes;
+	uint32_t objects;
+
+	compute_usage(u, NULL, &bytes, &objects);
 	if (res->status != (fits ? ST_OK : ST_MEDIA_QUOTA))
 		run_fail(u->run,
 			 "wrong quota result for %" PRIu64 " bytes with %" PRIu64
@@ -132,6 +204,8 @@ static void on_response(struct router_call *call, int status, const struct fsm_r
 	struct uploader *u = call->arg;
 	struct file *f = u->current;
 
+	if (call->outcome_unknown)
+		on_unknown_outcome(u);
 	router_free(call->router, call);
 	u->in_flight = false;
 	if (status || res->status == ST_DISK_FULL)
@@ -296,6 +370,8 @@ static void on_tick(void *arg)
 
 		if (u->in_flight && sn->node && sn->generation == u->generation)
 			continue;
+		if (u->in_flight)
+			on_unknown_outcome(u);
 		u->in_flight = false;
 		if (!u->current && !r->quiet && !rand_below(&all->rand, 3))
 			begin_op(all, u);
@@ -361,18 +437,6 @@ bool media_workload_idle(const struct run *r)
 	return true;
 }
 
-/* Returns UINT8_MAX if the replica does not own the account. */
-static uint8_t query_file_state(struct fsm *m, const uint8_t id[MEDIA_ID])
-{
-	struct media_get_states_response res;
-
-	if (!media_routing_key(id)) /* the file has no ID yet */
-		return MEDIA_NONE;
-	res = READ(m, media_get_states, { id, MEDIA_ID });
-	AN(res.status >= 0);
-	return res.status ? UINT8_MAX : res.states[0];
-}
-
 /* Returns true if any healthy replica has a file whose deletion is still in progress. */
 static bool deletion_pending(const struct run *r)
 {
@@ -430,11 +494,15 @@ static void check_uploader(struct uploader *u, struct fsm *m)
 		uint8_t state = query_file_state(m, u->files[i].id);
 
 		/* By now, garbage collection has removed every dropped file. */
-		if (state != (expected == MEDIA_PENDING_DELETE ? MEDIA_NONE : expected))
+		if (state != (expected == MEDIA_PENDING_DELETE ? MEDIA_NONE : expected) &&
+		    !is_abandoned(u, m, u->files[i].id))
 			run_fail(u->run, "a file should be in state %d but is in state %u",
 				 (int)expected, state);
 	}
-	compute_usage(u, &bytes, &objects);
+	if (usage.bytes > QUOTA_BYTES || usage.objects > QUOTA_OBJECTS)
+		run_fail(u->run, "%u files of %" PRIu64 " bytes exceed the quota", usage.objects,
+			 usage.bytes);
+	compute_usage(u, m, &bytes, &objects);
 	if (usage.bytes != bytes || usage.objects != objects)
 		run_fail(u->run, "%u files of %" PRIu64 " bytes are counted as %u of %" PRIu64,
 			 objects, bytes, usage.objects, usage.bytes);
@@ -479,6 +547,8 @@ void media_workload_release(struct run *r)
 {
 	if (!r->media)
 		return;
+	for (unsigned i = 0; i < UPLOADERS; i++)
+		buf_release(&r->media->uploaders[i].uncertain);
 	store_sim_release(&r->media->store);
 	store_sim_release(&r->media->origin);
 	free(r->media);
