@@ -49,13 +49,13 @@ static void step(void)
 	*r = kept[--n_kept];
 }
 
-/* A restore brings back the versions that conditional requests name. It takes minutes, and no proxy
- * holds a request for that long. */
+/* A restore brings back the versions that conditional requests name, and the verification that a
+ * registration has used. It takes minutes, and no proxy holds a request for that long. */
 static void on_restore(uint64_t backup_us)
 {
 	(void)backup_us;
 	for (unsigned i = n_kept; i--;)
-		if (strstr(kept[i].headers, "-Match:"))
+		if (strstr(kept[i].headers, "-Match:") || !strcmp(kept[i].target, "/v1/accounts"))
 			kept[i] = kept[--n_kept];
 }
 
