@@ -61,7 +61,12 @@ int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
 /* The following operations complete when the change is in effect and any new title has been sent
  * to the members. They wait through network outages. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_DENIED
  * if this account's role does not allow the change; QUIPU_ERR_BUSY if another change to the group
- * is in progress. */
+ * is in progress.
+ *
+ * A message goes to the members at the time of its transmission. Adding or approving a member
+ * therefore fails with QUIPU_ERR_BUSY and the name "unsent-messages" while this device has a
+ * pending message, reaction, edit or upload for the group. Retry when those are sent or canceled.
+ * Files that another process has not staged yet (QUIPU_EVENT_STAGED) do not count. */
 int quipu_group_create(struct quipu *q, const char *title,
 		       const struct quipu_picture *picture /* may be NULL */,
 		       const uint64_t *members, size_t n, uint64_t *group, struct quipu_op *op);

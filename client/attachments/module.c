@@ -7,6 +7,7 @@
 #include "client/attachments/limits.h"
 #include "client/attachments/module.h"
 #include "client/attachments/recovery.h"
+#include "client/attachments/sending.h"
 #include "client/attachments/transfers.h"
 #include "client/attachments/uploads.h"
 
@@ -100,12 +101,18 @@ static bool is_busy(struct quipu *q)
 	return q->files && (uploads_busy(q) || downloads_busy(q) || recovery_busy(q));
 }
 
+static bool has_unsent(struct quipu *q, uint64_t conversation)
+{
+	return sending_is_staging(q, conversation) || uploads_exist(q, conversation);
+}
+
 const struct runtime_module attachments_module = {
 	.open = on_open,
 	.close = on_close,
 	.started = attachments_forget_idleness,
 	.stopping = on_stopping,
 	.invalidate = on_invalidate,
+	.has_unsent = has_unsent,
 	.on_delivery = on_delivery,
 	.poll = on_poll,
 	.committed = on_committed,

@@ -96,6 +96,18 @@ static bool waits_for(const struct sending *s, uint64_t upload)
 	return s->step >= SENDING_COMMITTING && s->upload.id == upload && !s->op->finished;
 }
 
+bool sending_is_staging(struct quipu *q, uint64_t conversation)
+{
+	LIST_FOREACH(it, &q->attachments->sendings) {
+		const struct sending *s = container_of(it, struct sending, link);
+
+		if (s->step < SENDING_COMMITTING && s->upload.to == conversation &&
+		    !s->op->finished)
+			return true;
+	}
+	return false;
+}
+
 const struct quipu_op *sending_find_op(struct quipu *q, uint64_t upload)
 {
 	LIST_FOREACH(it, &q->attachments->sendings)

@@ -28,6 +28,8 @@ void sending_stage(struct sending *s, const struct quipu_file *files, size_t n,
 void sending_poll(struct sending *s);
 void sending_free(struct sending *s);
 
+/* Returns true while this process prepares or encrypts the files of a message to `conversation`. */
+bool sending_is_staging(struct quipu *q, uint64_t conversation);
 /* Returns an operation that waits for this upload, or NULL. */
 const struct quipu_op *sending_find_op(struct quipu *q, uint64_t upload);
 void sending_on_upload_failed(struct quipu *q, uint64_t upload, const struct quipu_error *error);

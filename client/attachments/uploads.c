@@ -346,6 +346,20 @@ static struct quipu_upload describe(struct quipu *q, void *result,
 }
 
 /* uploads_poll() reports and deletes a damaged row. */
+bool uploads_exist(struct quipu *q, uint64_t conversation)
+{
+	struct pending_upload upload;
+	struct buf storage = BUF_INIT;
+	bool found = false;
+
+	for (uint64_t id = 0; !found && (id = pending_upload_next(q->db, id));)
+		found = pending_upload_load(q->db, q->vault, id, &upload, &storage) == 0 &&
+			upload.to == conversation;
+	prim_wipe(&upload, sizeof upload);
+	prim_wipe_buf(&storage);
+	return found;
+}
+
 int quipu_get_uploads(struct quipu *q, uint64_t conversation, struct quipu_uploads **uploads,
 		      struct quipu_error *error)
 {

@@ -14,6 +14,8 @@ void uploads_retry(struct quipu *q, uint64_t upload);
 uint64_t uploads_version(const struct quipu *q);
 /* Changes that number. */
 void uploads_invalidate(struct quipu *q);
+/* Returns true if the conversation has a pending upload, even a failed one. */
+bool uploads_exist(struct quipu *q, uint64_t conversation);
 
 /* Only in the holder. */
 void uploads_poll(struct quipu *q);

@@ -300,6 +300,21 @@ static void submit(struct change_op *c, const struct sessions_group_request *req
 	runtime_wake(c->op.q);
 }
 
+/* A change overtakes the unsent messages, so an admission would reveal them to the new member. It
+ * fails instead of waiting: others can delay those messages, and the admission could then undo a
+ * later removal, or bind a later identity key. */
+static void submit_unless_revealing(struct change_op *c,
+				    const struct sessions_group_request *request)
+{
+	if ((request->action == GROUPCHANGE_ADD || request->action == GROUPCHANGE_APPROVE) &&
+	    runtime_has_unsent(c->op.q, c->group))
+		runtime_op_fail(&c->op, QUIPU_ERR_BUSY, "unsent-messages",
+				"cannot add or approve a member: the member would receive your "
+				"unsent messages to the group");
+	else
+		submit(c, request);
+}
+
 static int change(struct quipu *q, uint64_t group, const struct sessions_group_request *request,
 		  struct quipu_op *user)
 {
@@ -307,7 +322,7 @@ static int change(struct quipu *q, uint64_t group, const struct sessions_group_r
 
 	if (!c)
 		return user->error.code;
-	submit(c, request);
+	submit_unless_revealing(c, request);
 	return QUIPU_OK;
 }
 
@@ -430,8 +445,9 @@ static int change_members(struct quipu *q, uint64_t group, enum groupchange_acti
 	c = start_change(q, group, accounts, n, user);
 	if (!c)
 		return user->error.code;
-	submit(c, &(struct sessions_group_request){
-			  .action = action, .accounts = accounts, .n = (unsigned)n });
+	submit_unless_revealing(c, &(struct sessions_group_request){ .action = action,
+								     .accounts = accounts,
+								     .n = (unsigned)n });
 	return QUIPU_OK;
 }
 

@@ -156,6 +156,14 @@ void runtime_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c)
 	CALL_MODULES(q, on_outgoing, to, c);
 }
 
+bool runtime_has_unsent(struct quipu *q, uint64_t conversation)
+{
+	for (const struct runtime_module *const *m = q->runtime->modules; *m; m++)
+		if ((*m)->has_unsent && (*m)->has_unsent(q, conversation))
+			return true;
+	return false;
+}
+
 enum sessions_consent runtime_consent(struct quipu *q, uint64_t conversation)
 {
 	return consent(q, conversation);

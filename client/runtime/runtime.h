@@ -83,6 +83,8 @@ struct runtime_module {
 	bool (*withholds)(struct quipu *q, const struct client_entry *entry, uint32_t device);
 	/* See runtime_consent_changed(). */
 	void (*on_consent)(struct quipu *q, uint64_t conversation);
+	/* See runtime_has_unsent(). */
+	bool (*has_unsent)(struct quipu *q, uint64_t conversation);
 
 	/* The next three hooks run inside the engine or the session manager, in the transaction of
 	 * the change that they report. They may use the database, runtime_emit() and the getters of
@@ -170,6 +172,9 @@ void runtime_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_i
 /* Runs the on_outgoing() hooks. Call it before sessions_send() of a message that the user has
  * caused, and never for an automatic response. */
 void runtime_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
+
+/* Returns true if a module holds a message to the conversation that has no outcome yet. */
+bool runtime_has_unsent(struct quipu *q, uint64_t conversation);
 
 /* Returns the result of the consent() hook. */
 enum sessions_consent runtime_consent(struct quipu *q, uint64_t conversation);

@@ -197,6 +197,14 @@ static bool is_busy(struct quipu *q)
 	       read_times_due(q);
 }
 
+static bool has_unsent(struct quipu *q, uint64_t conversation)
+{
+	struct msgrow row;
+
+	return msgrow_first_task(q, TASK_QUEUED, conversation, &row) ||
+	       msgrow_first_task(q, TASK_OUTBOX, conversation, &row);
+}
+
 const struct runtime_module timeline_module = {
 	.open = on_open,
 	.close = invitations_close,
@@ -206,6 +214,7 @@ const struct runtime_module timeline_module = {
 	.consent = consent,
 	.withholds = resend_withholds,
 	.on_consent = on_consent,
+	.has_unsent = has_unsent,
 	.on_delivery = on_delivery,
 	.on_sessions = on_sessions,
 	.poll = on_poll,

@@ -1,5 +1,5 @@
 // Creating, joining, managing and leaving groups.
-import { checkScreen, expect, introduce, POLL, test } from './lib';
+import { appOf, checkScreen, expect, introduce, POLL, test } from './lib';
 import { MARKUP, REVERSED, screenOf } from './lib/chats';
 
 test('the life of a group', async ({ newUser, newDevice }) => {
@@ -292,7 +292,18 @@ test('a joiner waits until an admin answers', async ({ newUser }) => {
   await expect(alices.row('Hikers').getByLabel('Requests to join')).toBeHidden();
 
   await ask();
-  await alice.send(group, 'Too early');
+  // The engine gets both calls before the server can accept the message.
+  const refusal = await (
+    await appOf(alice.page)
+  ).evaluate(
+    ({ engine }, { group, account }) => {
+      void engine.send({ conversation: group, text: 'Too early' });
+      return engine.groupAnswerRequest({ group, account, approve: true }).catch(String);
+    },
+    { group, account: bob.id },
+  );
+  expect(refusal).toContain('your unsent messages');
+  await expect.poll(() => alice.engine.pendingCount(), POLL).toBe(0);
   await alices.details.getByRole('button', { name: /Approve .*Bob/ }).click();
   await expect(bobs.main.getByRole('textbox')).toBeVisible();
   await alice.send(group, 'Welcome');

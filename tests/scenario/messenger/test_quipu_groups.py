@@ -56,6 +56,22 @@ def test_only_members_can_read_group_messages(three_users, node):
     assert not found
 
 
+def test_new_member_does_not_receive_a_message_that_was_queued_before(three_users, node):
+    users = three_users
+    users.json("alice", "group", "create", "friends", "bob")
+    users.gateways("alice", ["ws://127.0.0.1:9"])
+    users.run("alice", "--timeout", "1", "send", "friends", "private", want=3)
+    users.gateways("alice", [f"ws://{node.address}"])
+    assert_refused(users, "alice", "unsent-messages", "add", "friends", "carol")
+    users.run("alice", "flush")
+    group_command(users, "alice", "add", "friends", "carol")
+    users.run("alice", "send", "friends", "welcome")
+    for name in ("bob", "carol"):
+        users.run(name, "-q", "follow", "--sync")
+    assert texts(users, "bob") == [("alice", "private"), ("alice", "welcome")]
+    assert texts(users, "carol") == [("alice", "welcome")]
+
+
 def test_admins_promote_demote_and_remove_each_other(users):
     assert_refused(users, "bob", "role", "promote", "friends", "carol")
     assert roles(group_command(users, "alice", "promote", "friends", "bob"))["bob"] == "admin"

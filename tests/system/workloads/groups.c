@@ -1,5 +1,6 @@
 /* Groups whose members come and go while messages are in flight. A message must reach the users
- * who are members throughout its sending, and none who is a member at no time during it. */
+ * who are members throughout its sending, and none who is a member at no time during it. Nor
+ * may it reach a user because its own device has added that user after queuing it. */
 #include "client/contacts/group_info.h"
 #include "tests/system/world.h"
 
@@ -70,7 +71,8 @@ static bool was_removed(struct signer s)
 	return s.device && (s.device->retired || s.device->joined_us != s.joined_us);
 }
 
-static void begin_joining(struct group *g, struct user *u)
+/* `admitter` is the device that adds the user or grants its request, or NULL. */
+static void begin_joining(struct group *g, struct user *u, const struct device *admitter)
 {
 	g->admitted_by[u->index].device = NULL;
 	g->possible |= BIT(u);
@@ -79,7 +81,8 @@ static void begin_joining(struct group *g, struct user *u)
 		if (g->possible & BIT(other))
 			other->group_mates |= g->possible;
 	FOR_MESSAGES(m)
-		if (group_of(m) == g && m->delivery == QUIPU_DELIVERY_PENDING)
+		if (group_of(m) == g && m->delivery == QUIPU_DELIVERY_PENDING &&
+		    m->from != admitter)
 			m->may_reach |= BIT(u);
 }
 
@@ -166,12 +169,29 @@ static void complete_joining(struct group *g, struct user *u, struct signer invi
 		g->members |= BIT(u) & ~g->doubtful;
 }
 
+/* Like AWAIT(), but retries once, because unsent messages prevent an admission. */
+#define AWAIT_ADMISSION(d, ...)                                                             \
+	({                                                                                  \
+		int first_ = AWAIT(d, __VA_ARGS__);                                         \
+		first_ == QUIPU_ERR_BUSY && !AWAIT(d, quipu_sync) ? AWAIT(d, __VA_ARGS__) : \
+								    first_;                 \
+	})
+
+static void maybe_send_before_admission(struct group *g, struct device *d)
+{
+	if (one_in(3) && device_is_up(d) && g->members & BIT(d->user) && knows_group(d, g)) {
+		count("messages just before an admission");
+		message_send_to_group(d, g->id, g->members, g->possible);
+	}
+}
+
 static void add_member(struct group *g, struct device *d, struct user *u)
 {
 	struct signer signer = signer_of(d);
 
-	begin_joining(g, u);
-	if (AWAIT(d, quipu_group_add, g->id, &u->id, 1)) {
+	maybe_send_before_admission(g, d);
+	begin_joining(g, u, d);
+	if (AWAIT_ADMISSION(d, quipu_group_add, g->id, &u->id, 1)) {
 		g->doubtful |= BIT(u);
 		return;
 	}
@@ -210,9 +230,10 @@ static void join_by_request(struct group *g, struct device *d, struct device *jo
 		count("requests to join withdrawn or denied");
 		return;
 	}
-	begin_joining(g, u);
+	maybe_send_before_admission(g, d);
+	begin_joining(g, u, d);
 	g->admitted_by[u->index] = signer;
-	if (AWAIT(d, quipu_group_answer_request, g->id, u->id, true))
+	if (AWAIT_ADMISSION(d, quipu_group_answer_request, g->id, u->id, true))
 		g->doubtful |= BIT(u);
 	g->asked &= ~BIT(u) | g->doubtful;
 	g->members |= BIT(u) & ~g->doubtful;
@@ -230,7 +251,7 @@ static void join_by_code(struct group *g, struct device *d, struct device *joine
 	    AWAIT(d, quipu_group_invite, g->id, true, &code) || u->erased)
 		return;
 	g->invite_known = devices_of(g->creator);
-	begin_joining(g, u);
+	begin_joining(g, u, NULL);
 	if (AWAIT(joiner, quipu_group_join, code, &id)) {
 		g->doubtful |= BIT(u);
 	} else {
@@ -339,7 +360,7 @@ static void create_group(void)
 	g.members = g.possible = BIT(g.creator);
 	FOR_USERS(u)
 		if (invited & BIT(u))
-			begin_joining(&g, u);
+			begin_joining(&g, u, d);
 	g.titled_by = d;
 	g.titled_us = now_us();
 	reregistrations = 0;

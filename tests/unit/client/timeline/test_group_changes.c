@@ -1,8 +1,11 @@
 /* Tests group changes in the timeline and deletions by admins, for each order in which a device
- * can learn of a change from the session manager and from the server's notice. */
+ * can learn of a change from the session manager and from the server's notice. Also tests the order
+ * of a device's own changes and its unsent messages. */
 #include "base/proto/message_class.h"
 #include "client/api/modules.h"
 #include "client/contacts/profiles.h"
+#include "client/quipu_attachments.h"
+#include "client/quipu_groups.h"
 #include "client/sessions/group_table.h"
 #include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/exchange/invitations.h"
@@ -411,6 +414,93 @@ static void change_with_a_false_key_is_no_action_of_the_user(void **state)
 	assert_false(is_chosen(f));
 }
 
+/* Returns the action of the change that the session manager has been given, or 0. */
+static unsigned submitted_action(struct runtime_fixture *f)
+{
+	const struct sessions_group *g = groups_find_or_add(f->q->sessions, GROUP);
+
+	return g->pending ? g->pending->change.action : 0;
+}
+
+static void assert_admissions_are_refused(struct runtime_fixture *f)
+{
+	struct quipu_op ops[3] = { 0 };
+
+	quipu_group_add(f->q, GROUP, &(uint64_t){ MEMBER }, 1, &ops[0]);
+	quipu_group_approve(f->q, GROUP, MEMBER, &ops[1]);
+	quipu_group_answer_request(f->q, GROUP, MEMBER, true, &ops[2]);
+	runtime_fixture_advance(f, 0);
+	for (size_t i = 0; i < 3; i++) {
+		assert_int_equal(ops[i].error.code, QUIPU_ERR_BUSY);
+		assert_string_equal(ops[i].error.name, "unsent-messages");
+	}
+	assert_int_equal(submitted_action(f), 0);
+}
+
+static void assert_addition_is_submitted(struct runtime_fixture *f)
+{
+	struct quipu_op op = { 0 };
+
+	quipu_group_add(f->q, GROUP, &(uint64_t){ MEMBER }, 1, &op);
+	assert_int_equal(submitted_action(f), GROUPCHANGE_ADD);
+	quipu_cancel(f->q, &op);
+}
+
+static void admission_is_refused_until_the_messages_to_its_group_are_settled(void **state)
+{
+	struct runtime_fixture *f = *state;
+	uint64_t message;
+
+	runtime_fixture_send(f, OWNER, "elsewhere");
+	message = runtime_fixture_send(f, GROUP, "private");
+	assert_admissions_are_refused(f); /* in the queue */
+	assert_admissions_are_refused(f); /* in the outbox */
+	runtime_fixture_settle(f, message, NULL);
+	assert_addition_is_submitted(f);
+}
+
+static long read_one_byte(void *arg, void *data, size_t size)
+{
+	bool *done = arg;
+
+	if (*done || !size)
+		return 0;
+	*(char *)data = 'x';
+	*done = true;
+	return 1;
+}
+
+static void admission_is_refused_until_an_upload_is_canceled(void **state)
+{
+	struct runtime_fixture *f = *state;
+	bool done = false;
+	const struct quipu_file file = { .name = "file", .read = read_one_byte, .arg = &done };
+	struct quipu_uploads *uploads;
+	struct quipu_op op = { 0 };
+
+	quipu_send_data(f->q, GROUP, &(struct quipu_draft){ .flags = QUIPU_SEND_DETACHED }, &file,
+			1, NULL, &op);
+	assert_admissions_are_refused(f); /* before the file is staged */
+	runtime_fixture_advance(f, 1000);
+	assert_int_equal(quipu_get_uploads(f->q, GROUP, &uploads, NULL), QUIPU_OK);
+	assert_int_equal(uploads->n, 1);
+	assert_admissions_are_refused(f);
+	assert_int_equal(quipu_cancel_upload(f->q, uploads->items[0].id, NULL), QUIPU_OK);
+	assert_addition_is_submitted(f);
+	quipu_free(uploads);
+}
+
+static void removal_overtakes_unsent_messages(void **state)
+{
+	struct runtime_fixture *f = *state;
+	struct quipu_op op = { 0 };
+
+	runtime_fixture_send(f, GROUP, "private");
+	quipu_group_remove(f->q, GROUP, &(uint64_t){ ADMIN }, 1, &op);
+	assert_int_equal(submitted_action(f), GROUPCHANGE_REMOVE);
+	quipu_cancel(f->q, &op);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -427,6 +517,9 @@ int main(void)
 		T(only_members_confirm_a_group_message),
 		T(invitation_is_pending_before_its_first_message),
 		T(earlier_consent_does_not_cover_an_addition_whose_notice_was_lost),
+		T(admission_is_refused_until_the_messages_to_its_group_are_settled),
+		T(admission_is_refused_until_an_upload_is_canceled),
+		T(removal_overtakes_unsent_messages),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
