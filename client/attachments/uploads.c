@@ -345,7 +345,6 @@ static struct quipu_upload describe(struct quipu *q, void *result,
 	return (struct quipu_upload){ upload->id, upload->after, failure, m };
 }
 
-/* uploads_poll() reports and deletes a damaged row. */
 bool uploads_exist(struct quipu *q, uint64_t conversation)
 {
 	struct pending_upload upload;
@@ -360,6 +359,7 @@ bool uploads_exist(struct quipu *q, uint64_t conversation)
 	return found;
 }
 
+/* uploads_poll() reports and deletes a damaged row. */
 int quipu_get_uploads(struct quipu *q, uint64_t conversation, struct quipu_uploads **uploads,
 		      struct quipu_error *error)
 {

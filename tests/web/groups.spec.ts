@@ -312,6 +312,31 @@ test('a joiner waits until an admin answers', async ({ newUser }) => {
   expect(items.filter((m) => !m.change).map((m) => m.text)).toEqual(['Welcome']);
 });
 
+test('no member is added while a voice note is being prepared', async ({ newUser }) => {
+  const [alice, bob] = await Promise.all([
+    newUser('Alice', { permissions: ['microphone'] }),
+    newUser('Bob'),
+  ]);
+  await introduce(alice, bob);
+  const group = await alice.engine.groupCreate({ title: 'Hikers', members: [] });
+  const { main, details, dialog, row, answer } = screenOf(alice.page);
+  await row('Hikers').click();
+  await main.getByRole('button', { name: 'Chat info' }).click();
+  await main.getByRole('button', { name: /^Record/ }).click();
+  await expect(main.getByRole('timer')).toHaveText(/0:(?!00)/);
+  // The preparation waits for an event of the recorder, which then never arrives.
+  await alice.page.evaluate(() => {
+    MediaRecorder.prototype.addEventListener = () => {};
+  });
+  await main.getByRole('button', { name: 'Send the voice message' }).click();
+
+  await details.getByRole('button', { name: 'Add members' }).click();
+  await dialog.getByRole('checkbox', { name: 'Bob' }).check();
+  await answer('Add');
+  await expect(alice.page.getByText('New members would see your unsent messages')).toBeVisible();
+  expect((await alice.engine.getGroup({ group })).members).toHaveLength(1);
+});
+
 test('a group that the user has left keeps its title on a new device', async ({
   newUser,
   newDevice,

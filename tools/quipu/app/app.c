@@ -45,7 +45,8 @@ static const char *find_hint(struct app *a, uint64_t conversation, const char *n
 		{ "no-recent-proof", "; if the operator has replaced the witnesses, run "
 				     "`quipu monitor reset`" },
 		{ "role", "; `quipu group members` lists the admins" },
-		{ "unsent-messages", "; run `quipu flush` or `quipu cancel` first" },
+		{ "unsent-messages", "; send them with `quipu flush`, or discard them with "
+				     "`quipu cancel --all GROUP`" },
 	};
 
 	if (strcmp(name, "role") == 0 && lacks_admin(a, conversation))

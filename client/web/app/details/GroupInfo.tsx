@@ -15,7 +15,7 @@ import { confirm } from '../ui/dialog';
 import { Menu } from '../ui/Menu';
 import { isolate, plainName } from '../ui/text';
 import { showInviteLink } from './InviteLink';
-import { changeGroup, isAdmin, isAllowed, isOnlyAdmin, Members } from './Members';
+import { changeGroup, checkMayAdmit, isAdmin, isAllowed, isOnlyAdmin, Members } from './Members';
 import { EraseRows, MediaSection, Summary, Tile, TimerRow } from './parts';
 import { Requests } from './Requests';
 
@@ -115,7 +115,11 @@ function Description({ group, editable }: { group: Group; editable: boolean }) {
 async function addMembers({ id, members }: Group) {
   const present = new Set(members.map(({ account }) => account));
   const accounts = await pickContacts(t('details.addMembers'), t('chats.add'), present);
-  if (accounts) await changeGroup(() => engine.groupAdd({ group: id, accounts }));
+  if (!accounts) return;
+  await changeGroup(() => {
+    checkMayAdmit(id);
+    return engine.groupAdd({ group: id, accounts });
+  });
 }
 
 async function leave(chat: Conversation, group: Group) {

@@ -6,13 +6,14 @@ import {
 import { useState } from 'react';
 import { Avatar } from '../avatar/Avatar';
 import { whenOnline } from '../chats/model';
-import type { Group, Role, Rule } from '../engine/api';
+import type { Group, Id, Role, Rule } from '../engine/api';
 import { engine } from '../engine/client';
 import { locale, t } from '../i18n';
 import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';
 import { useNameOrYou } from '../state/peers';
 import { getMe } from '../state/session';
+import { useVoiceNotes } from '../state/voiceNotes';
 import { Row } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { Menu, type MenuItem } from '../ui/Menu';
@@ -45,6 +46,11 @@ export function changeGroup(change: () => Promise<void>): Promise<void> {
   return (lastChange = whenOnline(() => previous.then(change)).catch(showError));
 }
 
+/** The engine refuses an admission while messages are unsent, but gets a voice note only later. */
+export function checkMayAdmit(group: Id) {
+  if (useVoiceNotes.getState()[group]?.sending) throw new Error(t('errors.name.unsent-messages'));
+}
+
 function memberMenu(group: Group, member: Member, name: string): (MenuItem | false)[] {
   const { account } = member;
   const target = { group: group.id, account };
@@ -72,7 +78,10 @@ function memberMenu(group: Group, member: Member, name: string): (MenuItem | fal
     { icon: Shield, label: t('details.safety.title'), onSelect: () => showSafetyNumber(account) },
     member.unapproved &&
       isAllowed(group, 'add') &&
-      confirmed(UserCheck, 'approve', () => engine.groupApprove(target)),
+      confirmed(UserCheck, 'approve', () => {
+        checkMayAdmit(group.id);
+        return engine.groupApprove(target);
+      }),
     manages &&
       !member.unapproved &&
       (member.role === 'admin'

@@ -9,7 +9,7 @@ import { navigate } from '../state/navigation';
 import { useGroup, useName } from '../state/peers';
 import { Button, IconButton, Row, Section } from '../ui/controls';
 import { isolate } from '../ui/text';
-import { changeGroup, ID_DIGITS, isAdmin } from './Members';
+import { changeGroup, checkMayAdmit, ID_DIGITS, isAdmin } from './Members';
 
 function Request({ group, account }: { group: Id; account: Id }) {
   const name = useName(account);
@@ -17,7 +17,12 @@ function Request({ group, account }: { group: Id; account: Id }) {
     <IconButton
       icon={approve ? Check : X}
       label={t(approve ? 'joining.approve' : 'joining.deny', { name: isolate(name) })}
-      onClick={() => changeGroup(() => engine.groupAnswerRequest({ group, account, approve }))}
+      onClick={() =>
+        changeGroup(() => {
+          if (approve) checkMayAdmit(group);
+          return engine.groupAnswerRequest({ group, account, approve });
+        })
+      }
     />
   );
   return (
