@@ -85,7 +85,9 @@ test('one tab at a time runs a profile', async ({ newUser }) => {
   });
 
   await test.step('quick reloads do not lock the profile out', async () => {
-    for (const waitUntil of ['commit', 'load', 'load'] as const) await first.reload({ waitUntil });
+    // Chromium can refuse a reload just after a commit, with "Not attached to an active page".
+    for (const waitUntil of ['commit', 'load', 'load'] as const)
+      await expect(() => first.reload({ waitUntil })).toPass({ timeout: 30_000 });
     await alice.waitUntilOnline();
   });
 
