@@ -85,9 +85,14 @@ test('one tab at a time runs a profile', async ({ newUser }) => {
   });
 
   await test.step('quick reloads do not lock the profile out', async () => {
-    // Chromium can refuse a reload just after a commit, with "Not attached to an active page".
-    for (const waitUntil of ['commit', 'load', 'load'] as const)
-      await expect(() => first.reload({ waitUntil })).toPass({ timeout: 30_000 });
+    // Chromium can refuse a reload just after a commit. Any other error fails the test.
+    const refused = /Not attached to an active page/;
+    for (const waitUntil of ['commit', 'load', 'load'] as const) {
+      const reload = () => first.reload({ waitUntil }).then(() => '', String);
+      let error = '';
+      await expect.poll(async () => (error = await reload()), POLL).not.toMatch(refused);
+      expect(error).toBe('');
+    }
     await alice.waitUntilOnline();
   });
 
