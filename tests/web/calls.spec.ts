@@ -473,8 +473,17 @@ test('calls through the relay', async ({ newUser, startServer }) => {
   alice.context.on('request', (request) => (requests += +request.url().endsWith('/calls/relay')));
 
   await test.step('audio and video flow through the relay', async () => {
+    // These credentials arrive too late for a call that could do without them.
+    let delayed = 0;
+    await bob.context.route('**/calls/relay', async (route) => {
+      delayed++;
+      await new Promise((resolve) => setTimeout(resolve, 5000));
+      await route.continue().catch(() => {}); // A repeated request is canceled meanwhile.
+    });
     await press(alice, 'Try again');
     await answer(bob);
+    expect(delayed).toBeGreaterThan(0);
+    await bob.context.unroute('**/calls/relay');
     await expectMedia([alice, bob], ['bytes', 'energy', 'frames']);
     for (const device of [alice, bob])
       expect((await statsOf(device)).path).toEqual(['relay', 'relay']);

@@ -20,6 +20,8 @@ import {
 } from '../preferences/mediaDevices';
 
 const RELAY_TIMEOUT_MS = 4000;
+/** Applies instead if the call cannot begin without the credentials. */
+const REQUIRED_RELAY_TIMEOUT_MS = 20_000;
 /** The peer can cause renewals, so they must not outpace the gateway's rate limit. */
 const RELAY_REUSE_MS = 30_000;
 /** How long the outcome of a call stays on the screen. */
@@ -99,8 +101,9 @@ function showProblem(error: unknown) {
 /** Without a relay, the call is still tried directly, unless that would expose the address. */
 async function fetchConfiguration(): Promise<RTCConfiguration> {
   const { relayCalls } = usePreferences.getState();
+  const timeoutMs = relayCalls && !prepared ? REQUIRED_RELAY_TIMEOUT_MS : RELAY_TIMEOUT_MS;
   if (!credentials || performance.now() - credentials.at > RELAY_REUSE_MS)
-    await engine.getRelay(undefined, AbortSignal.timeout(RELAY_TIMEOUT_MS)).then(
+    await engine.getRelay(undefined, AbortSignal.timeout(timeoutMs)).then(
       (relay) => (credentials = { relay, at: performance.now() }),
       () => {}, // The old credentials may still be valid.
     );
