@@ -473,7 +473,7 @@ test('calls through the relay', async ({ newUser, startServer }) => {
   alice.context.on('request', (request) => (requests += +request.url().endsWith('/calls/relay')));
 
   await test.step('audio and video flow through the relay', async () => {
-    // These credentials arrive too late for a call that could do without them.
+    // Simulates a slow network. The delay exceeds RELAY_TIMEOUT_MS (app/calls/state.ts).
     let delayed = 0;
     await bob.context.route('**/calls/relay', async (route) => {
       delayed++;

@@ -86,13 +86,15 @@ test('one tab at a time runs a profile', async ({ newUser }) => {
 
   await test.step('quick reloads do not lock the profile out', async () => {
     // Chromium can refuse a reload just after a commit. Any other error fails the test.
-    const refused = /Not attached to an active page/;
-    for (const waitUntil of ['commit', 'load', 'load'] as const) {
-      const reload = () => first.reload({ waitUntil }).then(() => '', String);
-      let error = '';
-      await expect.poll(async () => (error = await reload()), POLL).not.toMatch(refused);
-      expect(error).toBe('');
+    async function reload(waitUntil: 'commit' | 'load', retries = 20) {
+      try {
+        await first.reload({ waitUntil });
+      } catch (error) {
+        if (!retries || !String(error).includes('Not attached to an active page')) throw error;
+        await reload(waitUntil, retries - 1);
+      }
     }
+    for (const waitUntil of ['commit', 'load', 'load'] as const) await reload(waitUntil);
     await alice.waitUntilOnline();
   });
 
