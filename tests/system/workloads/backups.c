@@ -11,6 +11,8 @@
 static char keys[USERS_MAX][QUIPU_RECOVERY_KEY_SIZE];
 /* The devices that must show each message, and that must store its files, after a restore. */
 static uint32_t owed[MESSAGES_MAX + 1], owed_files[MESSAGES_MAX + 1];
+/* The devices that must get each message from its sender, because it came after the backup. */
+static uint32_t to_resend[MESSAGES_MAX + 1];
 static struct device *heir; /* for on_row() */
 /* When each user's latest restore has registered, or UINT64_MAX meanwhile. */
 static uint64_t registered_us[USERS_MAX];
@@ -92,10 +94,8 @@ static void replace_devices(struct user *u, struct device *d)
 	if (sender && u->accepted & BIT(sender->user) && !(u->blocked & BIT(sender->user)))
 		missed = message_send(sender, u);
 	task_sleep(random_below(10 * SECONDS));
-	/* A sender does not resend to an account that it has blocked. */
-	if (missed && missed->delivery == QUIPU_DELIVERY_SENT && !sender->linked_by &&
-	    !(sender->user->blocked & BIT(u)))
-		owed[missed->number] |= BIT(d);
+	if (missed && missed->delivery == QUIPU_DELIVERY_SENT && !sender->linked_by)
+		to_resend[missed->number] |= BIT(d);
 	registered_us[u->index] = UINT64_MAX;
 	u->recovery_key = keys[u->index];
 	d->restored = true;
@@ -146,13 +146,20 @@ static void check_files(struct device *d, const struct quipu_message *row)
 		       m->number);
 }
 
+/* A sender does not resend to an account that it has blocked, which it may do after the send. */
+static bool is_owed(const struct message *m, const struct device *d)
+{
+	return owed[m->number] & BIT(d) ||
+	       (to_resend[m->number] & BIT(d) && !(m->from->user->blocked & BIT(d->user)));
+}
+
 static void check(void)
 {
 	FOR_DEVICES(d) {
 		if (!device_is_active(d) || !device_is_up(d))
 			continue;
 		FOR_MESSAGES(m)
-			expect(!(owed[m->number] & BIT(d)) || m->on[d->index].rows || m->withdrawn,
+			expect(!is_owed(m, d) || m->on[d->index].rows || m->withdrawn,
 			       "%s lacks m%u after restoring the backup", d->name, m->number);
 		device_each_message(d, check_files);
 	}
