@@ -411,7 +411,8 @@ enum quipu_message_kind {
 	QUIPU_MESSAGE_UNSUPPORTED,
 	QUIPU_MESSAGE_CORRUPT, /* its copy in the local database is damaged */
 	/* The server deleted inbox records `inbox_number` to `gap_end` before this device fetched
-	 * them. Their senders are unknown, so the conversation is 0. */
+	 * them, and some may have been messages. Their senders are unknown, so the conversation
+	 * is 0. */
 	QUIPU_MESSAGE_GAP,
 	/* Control messages, which are applied to their `target`. See QUIPU_QUERY_CONTROL. */
 	QUIPU_MESSAGE_EDIT,

@@ -112,17 +112,21 @@ static void schedule_ack(struct delivery_engine *eng)
 		in->ack_due_us = now;
 }
 
-static void skip_gap(struct delivery_engine *eng, uint64_t from, uint64_t to, bool long_absence)
+static void skip_gap(struct delivery_engine *eng, struct delivery_event ev)
 {
-	struct delivery_event ev = {
-		.type = DELIVERY_EV_GAP, .from = from, .to = to, .long_absence = long_absence
-	};
-
-	eng->meta.cursor = to;
+	ev.type = DELIVERY_EV_GAP;
+	eng->meta.cursor = ev.to;
 	if (!delivery_store_meta(eng))
 		return;
 	delivery_emit(eng, &ev);
 	schedule_ack(eng);
+}
+
+/* Skips the records from the cursor to `last`, which retention has deleted. */
+static void skip_deleted(struct delivery_engine *eng, uint64_t last)
+{
+	skip_gap(eng, (struct delivery_event){
+			      .from = eng->meta.cursor + 1, .to = last, .long_absence = true });
 }
 
 void inbox_on_welcome(struct delivery_engine *eng, const struct wire *w)
@@ -166,7 +170,7 @@ void inbox_on_welcome(struct delivery_engine *eng, const struct wire *w)
 	}
 	in->acked = eng->meta.cursor;
 	if (oldest > eng->meta.cursor + 1 && !in->start_pending)
-		skip_gap(eng, eng->meta.cursor + 1, oldest - 1, true);
+		skip_deleted(eng, oldest - 1);
 }
 
 /* ---- encrypted records ------------------------------------------------------------------- */
@@ -240,11 +244,20 @@ void delivery_decrypt_deferred(struct delivery_engine *eng,
 
 /* ---- records -------------------------------------------------------------- */
 
-/* A message without a TTL of its own is gone only after retention has compacted its segment. One
- * with a TTL is a disappearing message, which no other device would pass on. */
+/* A message or a chunk of history without a TTL of its own is gone only after the server's TTL. A
+ * message with a TTL is a disappearing one, which no other device would pass on. */
 static bool is_missed_message(const struct client_record *r)
 {
-	return (r->cls == CLASS_MESSAGE || r->cls == CLASS_CONTROL) && !r->ttl;
+	return (r->cls == CLASS_MESSAGE || r->cls == CLASS_CONTROL || r->cls == CLASS_STATE) &&
+	       !r->ttl;
+}
+
+/* Receipts, call signals and queries carry no message. The class of queries also has resent
+ * messages, which have no TTL unless they are disappearing ones. */
+static bool is_automatic(const struct client_record *r)
+{
+	return r->cls == CLASS_RECEIPT || r->cls == CLASS_CALL ||
+	       (r->cls == CLASS_GROUP_KEY && r->ttl);
 }
 
 void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
@@ -274,7 +287,7 @@ void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
 		return;
 	}
 	if (r.n > eng->meta.cursor + 1)
-		skip_gap(eng, eng->meta.cursor + 1, r.n - 1, true);
+		skip_deleted(eng, r.n - 1);
 	if (eng->state == DELIVERY_STOPPED)
 		return;
 	if (r.n > in->end)
@@ -282,7 +295,10 @@ void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
 	if (r.stamp > in->stamp)
 		in->stamp = r.stamp;
 	if (r.flags & CLIENT_RECORD_GONE) {
-		skip_gap(eng, r.n, r.n, is_missed_message(&r));
+		skip_gap(eng, (struct delivery_event){ .from = r.n,
+						       .to = r.n,
+						       .long_absence = is_missed_message(&r),
+						       .no_message = is_automatic(&r) });
 		return;
 	}
 	eng->dirty = true;

@@ -4,8 +4,6 @@
 #include "client/sessions/outgoing.h"
 #include "client/sessions/peers.h"
 
-#define HEARTBEAT_TTL_S (7 * 86400) /* the maximum TTL of a receipt */
-
 static int put_in_outbox(struct session_manager *m, uint64_t to, uint8_t cls, uint32_t ttl,
 			 uint32_t flags, const uint8_t mid[16], const void *p, size_t n,
 			 uint64_t *seq, struct err *e)
@@ -85,5 +83,5 @@ int sessions_send_heartbeat(struct session_manager *m, uint64_t account)
 	uint64_t seq;
 
 	rand_fill(m->cfg.rand, mid, sizeof mid);
-	return put_in_outbox(m, account, CLASS_RECEIPT, HEARTBEAT_TTL_S, 0, mid, "", 0, &seq, NULL);
+	return put_in_outbox(m, account, CLASS_RECEIPT, 0, 0, mid, "", 0, &seq, NULL);
 }

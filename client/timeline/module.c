@@ -98,7 +98,7 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev,
 	else if (ev->type == DELIVERY_EV_WAITING)
 		queue_on_waiting(q, ev->to, ev->reason);
 	else if (ev->type == DELIVERY_EV_GAP && db_write(q->db))
-		receive_gap(q, ev->from, ev->to);
+		receive_gap(q, ev);
 }
 
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)

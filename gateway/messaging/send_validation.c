@@ -9,7 +9,7 @@ enum { DAY_S = 86400 };
 /* Maximum TTL in seconds, by message class. A void replaces an abandoned message and may
  * carry that message's TTL. */
 static const uint32_t ttl_max[] = {
-	[CLASS_VOID] = 30 * DAY_S,    [CLASS_MESSAGE] = 30 * DAY_S,   [CLASS_RECEIPT] = 7 * DAY_S,
+	[CLASS_VOID] = 30 * DAY_S,    [CLASS_MESSAGE] = 30 * DAY_S,   [CLASS_RECEIPT] = 30 * DAY_S,
 	[CLASS_CONTROL] = 30 * DAY_S, [CLASS_GROUP_KEY] = 30 * DAY_S, [CLASS_CALL] = 120,
 	[CLASS_STATE] = 30 * DAY_S,
 };

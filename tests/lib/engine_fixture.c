@@ -33,6 +33,7 @@ static void on_event(void *arg, const struct delivery_event *ev)
 	o->from = ev->from;
 	o->to = ev->to;
 	o->long_absence = ev->long_absence;
+	o->no_message = ev->no_message;
 	o->n_records = ev->n_records;
 	if (ev->reason)
 		snprintf(o->reason, sizeof o->reason, "%s", ev->reason);

@@ -17,7 +17,7 @@ struct device_event {
 	char reason[64];
 	uint64_t n, seq, from, to;
 	enum client_outcome outcome;
-	bool dup, long_absence;
+	bool dup, long_absence, no_message;
 	uint8_t mid[16];
 	uint32_t flags;
 	size_t n_records;

@@ -386,6 +386,8 @@ struct user *account_pick_expendable(void);
 void account_erase_user(struct user *u);
 /* Makes one attempt to link `d` to its user's account. Returns true if it has joined. */
 bool account_link(struct device *d);
+/* Links a new device to `u`, within the limits of the linking workload. Returns it, or NULL. */
+struct device *linking_add_device(struct user *u);
 /* Removes the devices from the account's list that never joined or are retired, with retries. */
 void account_remove_leftovers(struct user *u);
 /* Names `other` on a running device, which accepts its messages. Returns the result of CALL(). */

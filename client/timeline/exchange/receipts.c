@@ -26,7 +26,6 @@
 /* The server counts receipts against the user's messages to the same account. */
 #define BATCH_BURST 60
 #define BATCH_REFILL_US 5000000
-#define TTL_S (7 * 86400)
 /* Larger groups get no receipts, because each message would cause two from every member. */
 #define MEMBERS_MAX 64
 
@@ -445,7 +444,7 @@ static void send_batch(struct quipu *q, uint64_t to, bool read, struct bytes mid
 	uint64_t seq;
 
 	if (!contacts_is_blocked(q, to))
-		sessions_send(q->sessions, to, &c, TTL_S, &seq, NULL);
+		sessions_send(q->sessions, to, &c, 0, &seq, NULL);
 }
 
 static void schedule_next_batch(struct quipu *q)

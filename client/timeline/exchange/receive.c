@@ -328,7 +328,7 @@ bool receive_placeholder(struct quipu *q, const struct client_record *r, const c
 	return row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && row->lane != LANE_HIDDEN;
 }
 
-void receive_gap(struct quipu *q, uint64_t from, uint64_t to)
+void receive_gap(struct quipu *q, const struct delivery_event *gap)
 {
 	uint64_t last = db_scalar(q->db,
 				  "SELECT id FROM messages INDEXED BY messages_order WHERE lane = ?"
@@ -338,8 +338,8 @@ void receive_gap(struct quipu *q, uint64_t from, uint64_t to)
 	struct msgrow row;
 
 	if (msgrow_get(q, last, &row)) {
-		if (row.seq + 1 == from) {
-			row.seq = to;
+		if (row.seq + 1 == gap->from) {
+			row.seq = gap->to;
 			row.updated = counter_add(q, COUNTER_CHANGES, 1);
 			msgrow_update(q, &row);
 			return;
@@ -347,13 +347,15 @@ void receive_gap(struct quipu *q, uint64_t from, uint64_t to)
 		if (row.position > position)
 			position = row.position;
 	}
+	if (gap->no_message)
+		return;
 	row = (struct msgrow){ .kind = QUIPU_MESSAGE_GAP,
 			       .lane = LANE_GAP,
 			       .position = position,
 			       .lamport = position >> 8,
 			       .time_ms = clock_wall_ms(q->clock),
-			       .inbox = from,
-			       .seq = to };
+			       .inbox = gap->from,
+			       .seq = gap->to };
 	rand_fill(q->rand, row.mid, sizeof row.mid);
 	msgrow_insert(q, &row, bytes_of(NULL, 0));
 }

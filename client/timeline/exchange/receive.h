@@ -8,7 +8,8 @@
 void receive_message(struct quipu *q, const struct client_record *r, const struct content *c);
 /* Handles another record of a stored message, without its content. */
 void receive_repeated(struct quipu *q, const struct client_record *r);
-void receive_gap(struct quipu *q, uint64_t from, uint64_t to);
+/* A gap without a message only extends an adjacent one, so that a long absence makes one row. */
+void receive_gap(struct quipu *q, const struct delivery_event *gap);
 /* Describes a record, except for its content. Returns false if it belongs to no conversation. */
 bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row);
 /* Stores a received or imported row, or lets it replace an unreadable copy, and applies it.

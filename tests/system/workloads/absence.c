@@ -1,6 +1,8 @@
 /* A device is switched off for days, while others write to its account. Within the TTL it must
  * receive everything. After the TTL, it must get the missed messages from the account's other
- * devices. If none has a message, it must show a gap, and the sender must be told. */
+ * devices. If none has a message, it must show a gap, and the sender must be told.
+ *
+ * The device may have just been linked. linking.c then checks that it gets the history. */
 #include "tests/system/world.h"
 
 #include <string.h>
@@ -11,7 +13,7 @@
 static struct device *absent;
 /* The numbers of the first message that was sent during the absence, and after the TTL. */
 static unsigned first_missable, first_kept;
-static bool shows_gap;
+static bool shows_gap, had_gap, within_ttl;
 
 static void configure(void)
 {
@@ -36,6 +38,17 @@ static void note_gap(struct device *d, const struct quipu_message *row)
 	shows_gap |= row->kind == QUIPU_MESSAGE_GAP;
 }
 
+static struct device *choose_device(void)
+{
+	struct user *u = &world.users[random_below(2)];
+	struct device *d = world_has(&linking_workload) && one_in(2) ? linking_add_device(u) : NULL;
+
+	if (!d)
+		return random_device(u);
+	count("absences of a new device");
+	return d;
+}
+
 static void finish(void)
 {
 	uint64_t away_us = PICK(DAYS, 20 * DAYS, 31 * DAYS, 45 * DAYS);
@@ -43,14 +56,17 @@ static void finish(void)
 
 	if (!eventually(ledger_check))
 		return;
-	absent = random_device(&world.users[random_below(2)]);
+	absent = choose_device();
+	device_each_message(absent, note_gap);
+	had_gap = shows_gap;
 	device_switch_off(absent);
 	write_to(absent->user, 12);
 	task_sleep(20 * SECONDS);
 	trace("%llu days pass", away_us / DAYS);
 	count(away_us > TTL_US ? "absences beyond the TTL" : "absences within the TTL");
 	sim_skip(&world.cluster.sim, away_us);
-	if (away_us > TTL_US) {
+	within_ttl = away_us <= TTL_US;
+	if (!within_ttl) {
 		first_missable = first + 1;
 		first_kept = world.n_messages + 1;
 		ledger_exempt_device(absent, "the device was away beyond the TTL");
@@ -63,9 +79,14 @@ static void finish(void)
 
 static void check(void)
 {
-	if (!first_missable || !device_is_up(absent))
+	if (!absent || !device_is_up(absent))
 		return;
 	device_each_message(absent, note_gap);
+	if (within_ttl) {
+		expect(!shows_gap || had_gap, "%s shows a gap after an absence within the TTL",
+		       absent->name);
+		return;
+	}
 	FOR_MESSAGES(m) {
 		bool held = false;
 

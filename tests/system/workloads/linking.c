@@ -5,15 +5,14 @@
 #define LINKS_MAX 4
 #define DEVICES_PER_USER 3
 
-static void link_device(void)
+struct device *linking_add_device(struct user *u)
 {
 	static unsigned n_links;
-	struct user *u = random_user(NULL);
 	struct device *d;
 
 	if (u->busy || u->erased || __builtin_popcount(devices_of(u)) >= DEVICES_PER_USER ||
 	    n_links == LINKS_MAX || !(d = device_new(u)))
-		return;
+		return NULL;
 	n_links++;
 	u->busy = true;
 	if (world.phase == PHASE_STORM && one_in(5))
@@ -27,8 +26,15 @@ static void link_device(void)
 		device_switch_off(d);
 		if (one_in(2))
 			account_remove_leftovers(u);
+		d = NULL;
 	}
 	u->busy = false;
+	return d;
+}
+
+static void link_device(void)
+{
+	linking_add_device(random_user(NULL));
 }
 
 static void setup(void)

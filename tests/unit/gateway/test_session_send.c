@@ -407,8 +407,8 @@ static void malformed_send_is_rejected_without_closing(void **state)
 	send_to_session(d, &w);
 	expect_error(d, "bad-request", 2, 0);
 	build_send(&w, 2, 1, 0);
-	wire_set(&w, W_CLASS, 2); /* the TTL of a receipt is at most 7 days */
-	wire_set(&w, W_TTL, 7 * 86400 + 1);
+	wire_set(&w, W_CLASS, 5); /* the TTL of a call signal is at most 120 s */
+	wire_set(&w, W_TTL, 120 + 1);
 	send_to_session(d, &w);
 	expect_error(d, "bad-request", 2, 0);
 	build_send(&w, 2, 1, 0);

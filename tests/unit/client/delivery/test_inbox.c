@@ -90,15 +90,21 @@ static void missing_inbox_numbers_are_reported_as_a_gap(void **state)
 	assert_int_equal(delivery_cursor(d->client), 5);
 }
 
-static void only_a_lasting_message_that_is_gone_shows_a_long_absence(void **state)
+static void class_and_ttl_of_a_gone_record_determine_the_kind_of_gap(void **state)
 {
 	static const struct {
 		uint32_t cls, ttl_s;
-		bool long_absence;
-	} cases[] = { { CLASS_CONTROL, 0, true },
-		      { CLASS_MESSAGE, 0, true },
-		      { CLASS_MESSAGE, 86400, false },
-		      { CLASS_RECEIPT, 0, false } };
+		bool long_absence, no_message;
+	} cases[] = {
+		{ CLASS_CONTROL, 0, .long_absence = true },
+		{ CLASS_MESSAGE, 0, .long_absence = true },
+		{ CLASS_STATE, 0, .long_absence = true },
+		{ CLASS_MESSAGE, 86400, .long_absence = false },
+		{ CLASS_GROUP_KEY, 0, .no_message = false },
+		{ CLASS_GROUP_KEY, 86400, .no_message = true },
+		{ CLASS_RECEIPT, 0, .no_message = true },
+		{ CLASS_CALL, 120, .no_message = true },
+	};
 	struct engine_fixture *d = *state;
 	struct wire w;
 
@@ -112,6 +118,7 @@ static void only_a_lasting_message_that_is_gone_shows_a_long_absence(void **stat
 		assert_int_equal(device_last(d, DELIVERY_EV_GAP)->from, i + 1);
 		assert_int_equal(device_last(d, DELIVERY_EV_GAP)->long_absence,
 				 cases[i].long_absence);
+		assert_int_equal(device_last(d, DELIVERY_EV_GAP)->no_message, cases[i].no_message);
 	}
 }
 
@@ -367,7 +374,7 @@ int main(void)
 		T(maximum_lamport_timestamp_is_ignored),
 		T(own_copy_flag_is_cleared_for_other_senders),
 		T(missing_inbox_numbers_are_reported_as_a_gap),
-		T(only_a_lasting_message_that_is_gone_shows_a_long_absence),
+		T(class_and_ttl_of_a_gone_record_determine_the_kind_of_gap),
 		T(ack_is_sent_after_the_store_syncs),
 		T(half_a_window_is_acknowledged_immediately),
 		T(unsynced_records_are_redelivered_after_a_crash),

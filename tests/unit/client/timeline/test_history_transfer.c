@@ -15,6 +15,7 @@
 #include <cmocka.h>
 
 enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200, NEW_DEVICE = 3 };
+#define EXPECTED_ID (1ull << 33) /* as in client/history/transfer.c */
 
 static struct runtime_fixture f, third;
 
@@ -158,6 +159,48 @@ static void reused_id_of_a_transferred_message_causes_no_transfer(void **state)
 	assert_int_equal(further_transfer(), 0);
 }
 
+static void notify(struct delivery_event ev, const struct content *c)
+{
+	AZ(runtime_enter(f.q, 0, NULL));
+	history_transfer_module.on_delivery(f.q, &ev, c);
+	AZ(runtime_leave(f.q, 0, NULL));
+}
+
+/* Receives a complete transfer. Returns true if the whole history is still expected then. */
+static bool receive_empty_transfer(void)
+{
+	struct client_record r = runtime_fixture_record(&f, ME, ME);
+	struct buf chunk = BUF_INIT;
+	bool expected;
+
+	r.cls = CLASS_STATE;
+	archive_encode_header(
+		&(struct archive_header){ .device = 1, .transfer = r.n, .last = true }, &chunk);
+	archive_finish(archive_begin(ARCHIVE_CHUNK_BLOCK_MAX), &chunk);
+	notify((struct delivery_event){ .type = DELIVERY_EV_RECORD, .record = &r },
+	       &(struct content){ .kind = CONTENT_HISTORY, .data = buf_bytes(&chunk) });
+	expected = !db_value_get(f.q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, &chunk);
+	buf_release(&chunk);
+	return expected;
+}
+
+static void expect_whole_history(void)
+{
+	AZ(runtime_enter(f.q, 0, NULL));
+	db_value_put(f.q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, (uint8_t[8]){ 0 }, 8);
+	AZ(runtime_leave(f.q, 0, NULL));
+}
+
+static void transfer_after_a_gap_does_not_replace_the_expected_one(void **state)
+{
+	(void)state;
+	expect_whole_history();
+	assert_false(receive_empty_transfer());
+	expect_whole_history();
+	notify((struct delivery_event){ .type = DELIVERY_EV_GAP, .long_absence = true }, NULL);
+	assert_true(receive_empty_transfer());
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -166,6 +209,7 @@ int main(void)
 		T(message_supplied_while_its_record_waited_is_passed_on),
 		T(supplied_edit_that_replaces_a_placeholder_is_passed_on),
 		T(reused_id_of_a_transferred_message_causes_no_transfer),
+		T(transfer_after_a_gap_does_not_replace_the_expected_one),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

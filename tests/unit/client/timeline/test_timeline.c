@@ -233,6 +233,18 @@ static void adjacent_gaps_are_merged(void **state)
 	assert_page(f, "a gap:2-4 gap:7-9 b", .conversation = BOB, .flags = QUIPU_QUERY_GAPS);
 }
 
+static void expired_receipt_joins_gaps_but_starts_none(void **state)
+{
+	struct runtime_fixture *f = *state;
+
+	for (uint64_t n = 1; n <= 4; n++)
+		runtime_fixture_engine_event(f, &(struct delivery_event){ .type = DELIVERY_EV_GAP,
+									  .from = n,
+									  .to = n,
+									  .no_message = n % 2 });
+	assert_page(f, "gap:2-4", 0);
+}
+
 /* ---- Edits, reactions and deletions ------------------------------------------------------ */
 
 /* Delivers the inputs in a random order, each twice. */
@@ -659,6 +671,7 @@ static void count_receipt(void *arg, const struct client_entry *e)
 	unsigned *n = arg;
 
 	assert_true(e->cls != CLASS_RECEIPT || e->to == BOB);
+	assert_int_equal(e->ttl, 0); /* a receipt must outlast any absence that a message does */
 	*n += e->cls == CLASS_RECEIPT;
 }
 
@@ -901,6 +914,7 @@ int main(void)
 		T(rejected_message_keeps_its_place),
 		T(page_ends_at_its_text_budget),
 		T(adjacent_gaps_are_merged),
+		T(expired_receipt_joins_gaps_but_starts_none),
 		T(control_messages_converge_in_any_order),
 		T(own_changes_show_at_once_and_vanish_if_rejected),
 		T(only_the_author_edits_within_a_day),
