@@ -108,7 +108,7 @@ struct delivery_event {
 	const struct client_settled *settled;
 	uint64_t from, to;
 	bool long_absence; /* retention has caused the gap, and not one record's own TTL */
-	bool no_message;   /* the gap is one record, such as a receipt, that no timeline shows */
+	bool no_message;   /* the gap is one record, such as a receipt, that no timeline needs */
 	/* The next four fields are set for DELIVERY_EV_PAGE. */
 	const struct client_record *records;
 	size_t n_records;

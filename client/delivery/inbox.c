@@ -244,17 +244,17 @@ void delivery_decrypt_deferred(struct delivery_engine *eng,
 
 /* ---- records -------------------------------------------------------------- */
 
-/* A message or a chunk of history without a TTL of its own is gone only after the server's TTL. A
- * message with a TTL is a disappearing one, which no other device would pass on. */
-static bool is_missed_message(const struct client_record *r)
+/* A message, account state or history without a TTL of its own is gone only after the server's TTL.
+ * A message with a TTL is a disappearing one, which no other device would pass on. */
+static bool shows_long_absence(const struct client_record *r)
 {
 	return (r->cls == CLASS_MESSAGE || r->cls == CLASS_CONTROL || r->cls == CLASS_STATE) &&
 	       !r->ttl;
 }
 
-/* Receipts, call signals and queries carry no message. The class of queries also has resent
- * messages, which have no TTL unless they are disappearing ones. */
-static bool is_automatic(const struct client_record *r)
+/* Returns true if a timeline lacks nothing without this record. One of CLASS_GROUP_KEY with a TTL
+ * is a group or attachment query, or the resend of a message that has disappeared by now. */
+static bool leaves_no_message(const struct client_record *r)
 {
 	return r->cls == CLASS_RECEIPT || r->cls == CLASS_CALL ||
 	       (r->cls == CLASS_GROUP_KEY && r->ttl);
@@ -297,8 +297,8 @@ void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
 	if (r.flags & CLIENT_RECORD_GONE) {
 		skip_gap(eng, (struct delivery_event){ .from = r.n,
 						       .to = r.n,
-						       .long_absence = is_missed_message(&r),
-						       .no_message = is_automatic(&r) });
+						       .long_absence = shows_long_absence(&r),
+						       .no_message = leaves_no_message(&r) });
 		return;
 	}
 	eng->dirty = true;

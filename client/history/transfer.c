@@ -243,7 +243,7 @@ static bool send_chunk(struct quipu *q, struct sender *s, struct archive_writer 
 	archive_encode_header(&h, &b);
 	archive_finish(w, &b);
 	c.data = buf_bytes(&b);
-	/* The server's TTL applies. A record with its own expires without causing a query. */
+	/* 0 selects the server's TTL. A record with its own TTL would expire without a query. */
 	rv = sessions_send(q->sessions, q->account, &c, 0, &chunk->seq, &e);
 	prim_wipe_buf(&b);
 	if (rv) {
@@ -731,7 +731,7 @@ static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 			device, r.invalid ? "is malformed" : "has expired or cannot be decrypted");
 	if (h.last && r.index <= h.index)
 		repeat_query(q);
-	else if (h.last && !load_senders(q)->query_due) /* a gap may have held an earlier one */
+	else if (h.last && !load_senders(q)->query_due) /* the query may be for an earlier one */
 		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, NULL, 0);
 	if (h.last)
 		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, RECEIVER_ID | device, NULL, 0);

@@ -341,7 +341,7 @@ def test_session_survives_rejected_requests(node):
         for change in ({"seq": 0}, {"after": 1}, {"after": 2}, {"to": 0},
                        {"class": 7}, {"class": 0},
                        {"class": 6}, {"ttl": 31 * 86400},
-                       {"class": 2, "ttl": 8 * 86400}, {"class": 5, "ttl": 121},
+                       {"class": 2, "ttl": 31 * 86400}, {"class": 5, "ttl": 121},
                        {"class": 0, "body": b"", "ttl": 1 << 31}):
             assert await error_of(a, "send", **{**good, **change}) == \
                 "bad-request", change

@@ -13,7 +13,8 @@
 static struct device *absent;
 /* The numbers of the first message that was sent during the absence, and after the TTL. */
 static unsigned first_missable, first_kept;
-static bool shows_gap, had_gap, within_ttl;
+static bool within_ttl;
+static uint64_t gap_end, earlier_gap_end; /* the last inbox number that is shown as missing */
 
 static void configure(void)
 {
@@ -35,7 +36,8 @@ static void write_to(struct user *u, unsigned n)
 static void note_gap(struct device *d, const struct quipu_message *row)
 {
 	(void)d;
-	shows_gap |= row->kind == QUIPU_MESSAGE_GAP;
+	if (row->kind == QUIPU_MESSAGE_GAP && row->gap_end > gap_end)
+		gap_end = row->gap_end;
 }
 
 static struct device *choose_device(void)
@@ -58,7 +60,7 @@ static void finish(void)
 		return;
 	absent = choose_device();
 	device_each_message(absent, note_gap);
-	had_gap = shows_gap;
+	earlier_gap_end = gap_end;
 	device_switch_off(absent);
 	write_to(absent->user, 12);
 	task_sleep(20 * SECONDS);
@@ -83,7 +85,7 @@ static void check(void)
 		return;
 	device_each_message(absent, note_gap);
 	if (within_ttl) {
-		expect(!shows_gap || had_gap, "%s shows a gap after an absence within the TTL",
+		expect(gap_end == earlier_gap_end, "%s shows a gap after an absence within the TTL",
 		       absent->name);
 		return;
 	}
@@ -99,7 +101,7 @@ static void check(void)
 				m->on[d->index].rows;
 		expect(!held, "%s does not get m%u from its other devices", absent->name,
 		       m->number);
-		expect(shows_gap, "%s has missed m%u, and shows no gap", absent->name, m->number);
+		expect(gap_end, "%s has missed m%u, and shows no gap", absent->name, m->number);
 		expect(held || !device_is_active(m->from) || !strcmp(m->problem, "unconfirmed"),
 		       "m%u has expired on the server, and %s is not told", m->number,
 		       m->from->name);
