@@ -107,7 +107,7 @@ static void add_one(struct quipu *q, const struct msgrow *row, uint64_t id,
 {
 	uint64_t file = files_find(q, a);
 	bool old = row->flags & ROW_IMPORTED &&
-		   row->time_ms + IMPORTED_AGE_MAX_MS < runtime_server_time_ms(q);
+		   row->time_ms + IMPORTED_AGE_MAX_MS < runtime_earliest_time_ms(q);
 	bool stored;
 
 	if (!file)

@@ -1,5 +1,6 @@
 /* libquipu's connection to the gateway as the application sees it: its state, and when the host
  * connects the delivery engine. */
+#include "base/minmax.h"
 #include "client/runtime/runtime_impl.h"
 
 #include <string.h>
@@ -131,6 +132,11 @@ uint64_t runtime_server_time_ms(struct quipu *q)
 	uint64_t server_ms = q->engine ? delivery_server_time_ms(q->engine) : 0;
 
 	return server_ms ? server_ms : clock_wall_ms(q->clock);
+}
+
+uint64_t runtime_earliest_time_ms(struct quipu *q)
+{
+	return min_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock));
 }
 
 /* ---- Driving the engine ------------------------------------------------------------------ */

@@ -314,6 +314,9 @@ uint64_t runtime_steady_ms(struct quipu *q);
 /* Returns the Unix time to compare the server's timestamps with: the server's own, or the local
  * clock if this process has not connected. */
 uint64_t runtime_server_time_ms(struct quipu *q);
+/* Returns the earlier of that time and the local clock, either of which can be years ahead. Use it
+ * to decide that data is too old, if the decision is not made again. */
+uint64_t runtime_earliest_time_ms(struct quipu *q);
 
 /* ---- Credentials ------------------------------------------------------------------------- */
 

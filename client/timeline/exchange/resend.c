@@ -432,11 +432,10 @@ static bool may_have_sent_to_group(struct quipu *q, const struct client_record *
 	return s && groupstate_may_send(s, lost->from, lost->cls);
 }
 
-/* A message of this age that has no row may have been erased here, and must not reappear. Either
- * the gateway's clock or this device's can be ahead. */
+/* A message of this age that has no row may have been erased here, and must not reappear. */
 static bool may_have_outlived_tombstone(struct quipu *q, uint64_t time_ms)
 {
-	uint64_t now_ms = min_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock));
+	uint64_t now_ms = runtime_earliest_time_ms(q);
 
 	return now_ms > time_ms && now_ms - time_ms >= TOMBSTONE_MS;
 }

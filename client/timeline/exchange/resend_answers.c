@@ -510,13 +510,10 @@ static void mark_removed_devices_messages(struct quipu *q, uint64_t since_ms)
 			receipts_mark_unconfirmed(q, &row);
 }
 
-/* An older message would have expired on the server without the restore too. Either the gateway's
- * clock or this device's can be ahead. */
+/* An older message would have expired on the server without the restore too. */
 static uint64_t limit_age(struct quipu *q, uint64_t since_ms)
 {
-	uint64_t now_ms = min_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock));
-
-	return max_u64(since_ms, remaining(now_ms, TTL_MAX_S * 1000ull));
+	return max_u64(since_ms, remaining(runtime_earliest_time_ms(q), TTL_MAX_S * 1000ull));
 }
 
 /* The answer holds back later messages only if a device may lack it, and those of a group only if a

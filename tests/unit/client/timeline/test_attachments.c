@@ -673,6 +673,41 @@ static void a_backup_lacks_the_key_and_stops_a_replay(void **state)
 	buf_release(&record);
 }
 
+/* Imports a message with a photo when the server's clock and the device's are ahead of it by the
+ * given numbers of days. Returns true if the photo is queued for download. */
+static bool imported_photo_is_queued(unsigned server_days, unsigned device_days)
+{
+	struct timeline_cursor cursor = { 0 };
+	struct file file = new_file(32);
+	struct buf record = BUF_INIT;
+	struct attachment_row row;
+
+	receive(BOB, &file, 0);
+	assert_int_equal(timeline_export(f.q, &cursor, 0, &record), TIMELINE_RECORD_MESSAGE);
+	teardown(NULL);
+	setup(NULL);
+	f.now_ms += server_days * DAY_MS;
+	f.clock_error_ms = ((int64_t)device_days - server_days) * (int64_t)DAY_MS;
+	runtime_fixture_go_live(&f);
+	AZ(runtime_enter(f.q, 0, NULL));
+	assert_int_equal(timeline_import(f.q, buf_bytes(&record)), TIMELINE_RECORD_MESSAGE);
+	assert_true(catalog_get(f.q, db_scalar(f.db, "SELECT max(id) FROM attachments", ""), &row));
+	AZ(runtime_leave(f.q, 0, NULL));
+	buf_release(&record);
+	teardown(NULL);
+	setup(NULL);
+	return row.step == FETCH_QUEUED;
+}
+
+static void imported_file_is_downloaded_unless_both_clocks_make_it_old(void **state)
+{
+	(void)state;
+	assert_true(imported_photo_is_queued(29, 29));
+	assert_false(imported_photo_is_queued(31, 31));
+	assert_true(imported_photo_is_queued(7300, 0));
+	assert_true(imported_photo_is_queued(0, 7300));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -681,6 +716,7 @@ int main(void)
 		T(a_request_is_not_downloaded_until_it_is_accepted),
 		T(many_files_of_one_account_do_not_hold_up_those_of_others),
 		T(one_account_has_a_daily_budget),
+		T(imported_file_is_downloaded_unless_both_clocks_make_it_old),
 		T(short_storage_pauses_downloads_with_a_warning_and_deletes_nothing),
 		T(an_object_with_another_digest_is_not_stored),
 		T(a_file_is_shared_only_by_pointers_with_its_key),
