@@ -55,6 +55,8 @@ struct user {
 	uint32_t group_mates;	  /* users with whom it may have shared a group */
 	uint32_t accepted;	  /* users whom this user has tried to name, answer or write to */
 	uint32_t blocked;	  /* users whom it has ever tried to block */
+	/* For each user, when its latest block ended, or UINT64_MAX while one may be in force. */
+	uint64_t blocked_until_us[USERS_MAX];
 	uint32_t friends; /* contacts in both directions since the setup, whom it never blocks */
 };
 

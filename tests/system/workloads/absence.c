@@ -101,7 +101,8 @@ static void check(void)
 				m->on[d->index].rows;
 		expect(!held, "%s does not get m%u from its other devices", absent->name,
 		       m->number);
-		expect(gap_end, "%s has missed m%u, and shows no gap", absent->name, m->number);
+		expect(gap_end > earlier_gap_end, "%s has missed m%u, and shows no gap",
+		       absent->name, m->number);
 		expect(held || !device_is_active(m->from) || !strcmp(m->problem, "unconfirmed"),
 		       "m%u has expired on the server, and %s is not told", m->number,
 		       m->from->name);

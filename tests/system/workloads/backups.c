@@ -11,8 +11,12 @@
 static char keys[USERS_MAX][QUIPU_RECOVERY_KEY_SIZE];
 /* The devices that must show each message, and that must store its files, after a restore. */
 static uint32_t owed[MESSAGES_MAX + 1], owed_files[MESSAGES_MAX + 1];
-/* The devices that must get each message from its sender, because it came after the backup. */
-static uint32_t to_resend[MESSAGES_MAX + 1];
+/* For each message that came after a backup: the device that must get it from its sender, and the
+ * time at which that device began its restore. */
+static struct {
+	struct device *to;
+	uint64_t due_us;
+} resends[MESSAGES_MAX + 1];
 static struct device *heir; /* for on_row() */
 /* When each user's latest restore has registered, or UINT64_MAX meanwhile. */
 static uint64_t registered_us[USERS_MAX];
@@ -94,8 +98,10 @@ static void replace_devices(struct user *u, struct device *d)
 	if (sender && u->accepted & BIT(sender->user) && !(u->blocked & BIT(sender->user)))
 		missed = message_send(sender, u);
 	task_sleep(random_below(10 * SECONDS));
-	if (missed && missed->delivery == QUIPU_DELIVERY_SENT && !sender->linked_by)
-		to_resend[missed->number] |= BIT(d);
+	if (missed && missed->delivery == QUIPU_DELIVERY_SENT && !sender->linked_by) {
+		resends[missed->number].to = d;
+		resends[missed->number].due_us = now_us();
+	}
 	registered_us[u->index] = UINT64_MAX;
 	u->recovery_key = keys[u->index];
 	d->restored = true;
@@ -146,11 +152,16 @@ static void check_files(struct device *d, const struct quipu_message *row)
 		       m->number);
 }
 
-/* A sender does not resend to an account that it has blocked, which it may do after the send. */
+/* A sender does not resend to an account that it has blocked. The request can reach the sender at
+ * any time after the restore, so only a block that ended before it is no excuse. */
 static bool is_owed(const struct message *m, const struct device *d)
 {
-	return owed[m->number] & BIT(d) ||
-	       (to_resend[m->number] & BIT(d) && !(m->from->user->blocked & BIT(d->user)));
+	if (resends[m->number].to != d || m->on[d->index].rows)
+		return owed[m->number] & BIT(d);
+	if (m->from->user->blocked_until_us[d->user->index] < resends[m->number].due_us)
+		return true;
+	count("exempt: not resent after a backup, and its sender has blocked");
+	return owed[m->number] & BIT(d);
 }
 
 static void check(void)

@@ -30,6 +30,7 @@ static void on_send(struct message *m)
 static void expect_block(struct user *u, struct user *other)
 {
 	u->blocked |= BIT(other);
+	u->blocked_until_us[other->index] = UINT64_MAX;
 	maybe[u->index] |= BIT(other);
 	FOR_MESSAGES(m)
 		FOR_DEVICES(own)
@@ -61,8 +62,10 @@ static void unblock(struct device *d, struct user *other)
 		    (m->delivery == QUIPU_DELIVERY_PENDING || world_has(&restore_workload)))
 			m->may_reach |= BIT(u);
 	count("blocks lifted");
-	if (!AWAIT(d, quipu_block, other->id, false))
-		maybe[u->index] &= ~BIT(other);
+	if (AWAIT(d, quipu_block, other->id, false))
+		return;
+	maybe[u->index] &= ~BIT(other);
+	u->blocked_until_us[other->index] = now_us();
 }
 
 /* See "What a restore loses" in docs/operations/backup.md. */
