@@ -4,17 +4,7 @@
 #include "gateway/messaging/send_validation.h"
 #include "services/chat/group.h"
 
-enum { DAY_S = 86400 };
-
-/* Maximum TTL in seconds, by message class. A void replaces an abandoned message and may
- * carry that message's TTL. */
-static const uint32_t ttl_max[] = {
-	[CLASS_VOID] = 30 * DAY_S,    [CLASS_MESSAGE] = 30 * DAY_S,   [CLASS_RECEIPT] = 30 * DAY_S,
-	[CLASS_CONTROL] = 30 * DAY_S, [CLASS_GROUP_KEY] = 30 * DAY_S, [CLASS_CALL] = 120,
-	[CLASS_STATE] = 30 * DAY_S,
-};
-#define CLASSES (sizeof ttl_max / sizeof ttl_max[0])
-static_assert(30 * DAY_S == TTL_MAX_S, "the longest TTL must match the limit of a send command");
+#define CALL_TTL_MAX_S 120
 
 const char *send_validate(const struct wire *w, uint64_t account)
 {
@@ -28,7 +18,7 @@ const char *send_validate(const struct wire *w, uint64_t account)
 		return "the field after must be in the same lane as seq";
 	if (w->u[W_TO] == 0)
 		return "the recipient (to) must not be 0";
-	if (cls >= CLASSES)
+	if (cls > CLASS_STATE)
 		return "this message class is reserved for the server";
 	if (cls == CLASS_VOID && wire_has(w, W_BODY) && w->b[W_BODY].n)
 		return "a void message (class 0) must not have a body";
@@ -41,7 +31,7 @@ const char *send_validate(const struct wire *w, uint64_t account)
 	if (cls == CLASS_STATE && w->u[W_TO] != account)
 		return "a state message (class 6) must be addressed to the sender's own "
 		       "account";
-	if (wire_u(w, W_TTL) > ttl_max[cls])
+	if (wire_u(w, W_TTL) > (cls == CLASS_CALL ? CALL_TTL_MAX_S : TTL_MAX_S))
 		return "ttl exceeds the maximum for this message class";
 	return NULL;
 }
