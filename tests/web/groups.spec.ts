@@ -244,6 +244,7 @@ test('a description is shown as plain text, and follows the rule for the info', 
   await alices.answer('Save');
   await expect(alices.dialog.getByRole('alert')).toHaveText('The description is too long.');
   await alices.dialog.getByRole('textbox').fill(`Sundays at nine\n${MARKUP}`);
+  await expect(alices.dialog).not.toContainText('too long');
   await checkScreen(alice.page, 'groups-description-edit');
   await alices.answer('Save');
   await expect(bobs.details).toContainText('Sundays at nine');

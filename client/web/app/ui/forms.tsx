@@ -1,4 +1,5 @@
-// Dialogs that ask for one value. They stay open, and show the error, if `submit` fails.
+// Dialogs that ask for one value. If `submit` fails, they stay open and show the error until the
+// value changes.
 import { useId, useState, type ReactNode } from 'react';
 import { t } from '../i18n';
 import { Button, ChoiceRow, ErrorText, Field, Form, useAction } from './controls';
@@ -20,8 +21,13 @@ function FormDialog<T>(
 ) {
   const { title, text, action = t('common.save'), initial, submit, control, close } = props;
   const [value, setValue] = useState(initial);
+  const [submitted, setSubmitted] = useState(initial);
   const { busy, error, run } = useAction();
   const id = useId();
+  function save() {
+    setSubmitted(value);
+    return run(() => submit(value).then(() => close(true)));
+  }
   return (
     <Dialog
       title={title}
@@ -42,9 +48,9 @@ function FormDialog<T>(
       }
     >
       {text && <p className="dialog-note">{text}</p>}
-      <Form id={id} onSubmit={() => run(() => submit(value).then(() => close(true)))}>
+      <Form id={id} onSubmit={save}>
         {control(value, setValue)}
-        <ErrorText error={error} />
+        <ErrorText error={value === submitted ? error : ''} />
       </Form>
     </Dialog>
   );
