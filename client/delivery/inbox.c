@@ -244,8 +244,9 @@ void delivery_decrypt_deferred(struct delivery_engine *eng,
 
 /* ---- records -------------------------------------------------------------- */
 
-/* A message, account state or history without a TTL of its own is gone only after the server's TTL.
- * A message with a TTL is a disappearing one, which no other device would pass on. */
+/* A message, account state or history without a TTL of its own is gone after the server's TTL, or
+ * because its sender's account was erased. An erasure then causes one needless history query. A
+ * message with a TTL is a disappearing one, which no other device would pass on. */
 static bool shows_long_absence(const struct client_record *r)
 {
 	return (r->cls == CLASS_MESSAGE || r->cls == CLASS_CONTROL || r->cls == CLASS_STATE) &&

@@ -729,9 +729,11 @@ static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 			"the history from device %u is incomplete: part of it %s; if it stays so, "
 			"send it again from that device",
 			device, r.invalid ? "is malformed" : "has expired or cannot be decrypted");
+	/* A query that is due means that a gap came first. The expected transfer may have been in
+	 * that gap, so this complete one does not take its place. */
 	if (h.last && r.index <= h.index)
 		repeat_query(q);
-	else if (h.last && !load_senders(q)->query_due) /* the query may be for an earlier one */
+	else if (h.last && !load_senders(q)->query_due)
 		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, NULL, 0);
 	if (h.last)
 		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, RECEIVER_ID | device, NULL, 0);
