@@ -255,5 +255,6 @@ export function useAction() {
       setState({ busy: false, error: describeError(error) });
     }
   }
-  return { ...state, run };
+  const clearError = () => setState(({ busy }) => ({ busy, error: '' }));
+  return { ...state, run, clearError };
 }

@@ -21,12 +21,11 @@ function FormDialog<T>(
 ) {
   const { title, text, action = t('common.save'), initial, submit, control, close } = props;
   const [value, setValue] = useState(initial);
-  const [submitted, setSubmitted] = useState(initial);
-  const { busy, error, run } = useAction();
+  const { busy, error, run, clearError } = useAction();
   const id = useId();
-  function save() {
-    setSubmitted(value);
-    return run(() => submit(value).then(() => close(true)));
+  function change(next: T) {
+    setValue(next);
+    clearError();
   }
   return (
     <Dialog
@@ -48,9 +47,9 @@ function FormDialog<T>(
       }
     >
       {text && <p className="dialog-note">{text}</p>}
-      <Form id={id} onSubmit={save}>
-        {control(value, setValue)}
-        <ErrorText error={value === submitted ? error : ''} />
+      <Form id={id} onSubmit={() => run(() => submit(value).then(() => close(true)))}>
+        {control(value, change)}
+        <ErrorText error={error} />
       </Form>
     </Dialog>
   );
