@@ -30,8 +30,9 @@ struct quipu_device {
 	const char *name;
 	enum quipu_device_kind kind;
 	uint64_t added_ms; /* when it was registered or linked */
-	uint64_t
-		active_ms; /* when it was last online, by its own report; up to 6 hours too early */
+	/* When it was last online, by its own report. It can be 6 hours too early, or more if that
+	 * device's clock is slow. */
+	uint64_t active_ms;
 	bool primary, current;
 	bool next_primary; /* see quipu_transfer_primary() */
 	uint8_t key[32];   /* public identity key */

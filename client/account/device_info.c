@@ -59,7 +59,7 @@ static void add_missing(struct quipu *q, struct crdt *delta, const uint8_t *key,
 		crdt_write(delta, CRDT_DEVICE_NAME, bytes_of(key, KEY_PREFIX), bytes_text(name));
 	if (!find(q, CRDT_DEVICE_ADDED, key))
 		crdt_raise(delta, CRDT_DEVICE_ADDED, bytes_of(key, KEY_PREFIX),
-			   runtime_server_time_ms(q));
+			   runtime_earliest_time_ms(q));
 }
 
 void device_info_on_linking(struct quipu *q, const uint8_t *key, const char *name)
@@ -135,10 +135,12 @@ int quipu_rename_device(struct quipu *q, uint32_t device, const char *name,
 	return rv;
 }
 
+/* The stored time can only rise. One in the future would show a lost device as active. */
 static void report_activity(struct quipu *q)
 {
 	const uint8_t *key = sessions_identity(q->sessions)->ik.public;
-	uint64_t now_ms = runtime_server_time_ms(q), added_ms = get_time(q, CRDT_DEVICE_ADDED, key);
+	uint64_t now_ms = runtime_earliest_time_ms(q);
+	uint64_t added_ms = get_time(q, CRDT_DEVICE_ADDED, key);
 	struct crdt delta;
 
 	if (!added_ms ||

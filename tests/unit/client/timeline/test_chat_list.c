@@ -1,4 +1,5 @@
 /* Tests deleted conversations, the marks in the chat list, and notes to self. */
+#include "client/account/device_info.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/model/deletions.h"
 #include "tests/lib/runtime_fixture.h"
@@ -12,6 +13,7 @@
 #include <cmocka.h>
 
 enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200 };
+#define DAY_MS 86400000ull
 
 static struct runtime_fixture f;
 static struct quipu_conversation *loaded;
@@ -263,6 +265,38 @@ static void notes_without_another_device_are_kept_in_order(void **state)
 	assert_string_equal(page(ME), "a b");
 }
 
+static void server_clock_that_is_ahead_leaves_no_future_dates(void **state)
+{
+	const uint8_t *key = sessions_identity(f.q->sessions)->ik.public;
+	const uint64_t ahead_ms = 7300 * DAY_MS, added_ms = f.now_ms;
+	const struct crdt *account;
+	struct quipu_message *m;
+	uint64_t id;
+
+	(void)state;
+	f.now_ms += ahead_ms;
+	f.clock_error_ms = -(int64_t)ahead_ms;
+	runtime_fixture_go_live(&f);
+	id = runtime_fixture_send(&f, ME, "a");
+	AZ(quipu_get_message(f.q, id, &m, NULL));
+	if (m->delivery == QUIPU_DELIVERY_PENDING)
+		runtime_fixture_settle(&f, id, "yourself");
+	quipu_free(m);
+	AZ(quipu_get_message(f.q, id, &m, NULL));
+	assert_int_equal(m->time_ms, added_ms);
+	quipu_free(m);
+
+	AZ(runtime_enter(f.q, 0, NULL));
+	device_info_on_linking(f.q, key, "laptop");
+	f.now_ms += DAY_MS;
+	device_info_poll(f.q);
+	AZ(runtime_leave(f.q, 0, NULL));
+	account = runtime_account_state(f.q);
+	assert_int_equal(crdt_find(account, CRDT_DEVICE_ADDED, bytes_of(key, 8))->number, added_ms);
+	assert_int_equal(crdt_find(account, CRDT_DEVICE_ACTIVE, bytes_of(key, 8))->number,
+			 added_ms + DAY_MS);
+}
+
 #define T(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(void)
@@ -277,6 +311,7 @@ int main(void)
 		T(reading_removes_the_marks),
 		T(reaction_to_my_message_shows_until_it_is_removed_or_followed),
 		T(notes_without_another_device_are_kept_in_order),
+		T(server_clock_that_is_ahead_leaves_no_future_dates),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
