@@ -254,7 +254,8 @@ static bool shows_long_absence(const struct client_record *r)
 }
 
 /* Returns true if a timeline lacks nothing without this record. One of CLASS_GROUP_KEY with a TTL
- * is a group or attachment query, or the resend of a message that has disappeared by now. */
+ * is a group query, a query or answer about an attachment, or the resend of a message that has
+ * disappeared by now. */
 static bool leaves_no_message(const struct client_record *r)
 {
 	return r->cls == CLASS_RECEIPT || r->cls == CLASS_CALL ||

@@ -729,8 +729,8 @@ static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 			"the history from device %u is incomplete: part of it %s; if it stays so, "
 			"send it again from that device",
 			device, r.invalid ? "is malformed" : "has expired or cannot be decrypted");
-	/* A query that is due means that a gap came first. The expected transfer may have been in
-	 * that gap, so this complete one does not take its place. */
+	/* A complete transfer ends the wait, unless a query is due. The expected transfer may then
+	 * have been lost before this one, which need not reach as far back. */
 	if (h.last && r.index <= h.index)
 		repeat_query(q);
 	else if (h.last && !load_senders(q)->query_due)
