@@ -29,10 +29,9 @@ struct quipu_device {
 	uint32_t id;
 	const char *name;
 	enum quipu_device_kind kind;
-	uint64_t added_ms; /* when it was registered or linked */
-	/* When it was last online, by its own report. It can be 6 hours too early, or more if that
-	 * device's clock is slow. */
-	uint64_t active_ms;
+	/* Both times are too early if the device that recorded them had a slow clock. */
+	uint64_t added_ms;  /* when it was registered or linked */
+	uint64_t active_ms; /* when it last reported being online, which it does every 6 hours */
 	bool primary, current;
 	bool next_primary; /* see quipu_transfer_primary() */
 	uint8_t key[32];   /* public identity key */

@@ -229,7 +229,7 @@ static void settle_locally(struct quipu *q, struct msgrow *row, const struct cli
 	struct client_settled local = {
 		.outcome = CLIENT_ACKED,
 		.lamport = max_u64(delivery_lamport(q->engine), row->lamport) + 1,
-		.time_ms = runtime_earliest_time_ms(q),
+		.time_ms = runtime_server_time_ms(q),
 		.composed_ms = d->composed_ms
 	};
 

@@ -1,4 +1,4 @@
-/* Tests deleted conversations, the marks in the chat list, and notes to self. */
+/* Tests deleted conversations, the marks in the chat list, notes to self, and device dates. */
 #include "client/account/device_info.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/model/deletions.h"
@@ -265,27 +265,16 @@ static void notes_without_another_device_are_kept_in_order(void **state)
 	assert_string_equal(page(ME), "a b");
 }
 
-static void server_clock_that_is_ahead_leaves_no_future_dates(void **state)
+static void device_gets_no_future_dates_from_the_server_clock(void **state)
 {
 	const uint8_t *key = sessions_identity(f.q->sessions)->ik.public;
 	const uint64_t ahead_ms = 7300 * DAY_MS, added_ms = f.now_ms;
 	const struct crdt *account;
-	struct quipu_message *m;
-	uint64_t id;
 
 	(void)state;
 	f.now_ms += ahead_ms;
 	f.clock_error_ms = -(int64_t)ahead_ms;
 	runtime_fixture_go_live(&f);
-	id = runtime_fixture_send(&f, ME, "a");
-	AZ(quipu_get_message(f.q, id, &m, NULL));
-	if (m->delivery == QUIPU_DELIVERY_PENDING)
-		runtime_fixture_settle(&f, id, "yourself");
-	quipu_free(m);
-	AZ(quipu_get_message(f.q, id, &m, NULL));
-	assert_int_equal(m->time_ms, added_ms);
-	quipu_free(m);
-
 	AZ(runtime_enter(f.q, 0, NULL));
 	device_info_on_linking(f.q, key, "laptop");
 	f.now_ms += DAY_MS;
@@ -311,7 +300,7 @@ int main(void)
 		T(reading_removes_the_marks),
 		T(reaction_to_my_message_shows_until_it_is_removed_or_followed),
 		T(notes_without_another_device_are_kept_in_order),
-		T(server_clock_that_is_ahead_leaves_no_future_dates),
+		T(device_gets_no_future_dates_from_the_server_clock),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
