@@ -29,13 +29,26 @@ static bool is_corrupt(struct quipu *q, const struct msgrow *row)
 	return c.corrupt;
 }
 
-static bool may_replace(struct quipu *q, const struct msgrow *stored, const struct msgrow *row)
+/* A history transfer has view-once messages without their content, and can overtake a record that
+ * waits for its key. Such a record is behind the cursor; a replay that arrives now is not. */
+static bool supplies_view_once(struct quipu *q, const struct msgrow *stored,
+			       const struct msgrow *row)
+{
+	return msgrow_is_spent(stored) && stored->author != q->account &&
+	       (stored->flags & (ROW_IMPORTED | ROW_PLAYED)) == ROW_IMPORTED &&
+	       row->kind == QUIPU_MESSAGE_VIEW_ONCE && !(row->flags & ROW_IMPORTED) &&
+	       row->conversation == stored->conversation && row->inbox < delivery_cursor(q->engine);
+}
+
+static bool may_replace(struct quipu *q, const struct msgrow *stored, const struct msgrow *row,
+			bool replayed)
 {
 	if (stored->lane == LANE_HIDDEN || stored->deleted_by || msgrow_is_pending(stored) ||
 	    !has_body(row))
 		return false;
 	return stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
-	       (row->flags & ROW_IMPORTED && is_corrupt(q, stored));
+	       (row->flags & ROW_IMPORTED && is_corrupt(q, stored)) ||
+	       (!replayed && supplies_view_once(q, stored, row));
 }
 
 /* A sender can plant an undecryptable copy on purpose, to backdate a later message. The copy's
@@ -198,7 +211,7 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body, bool re
 	struct msgrow stored;
 
 	if (msgrow_find(q, row->author, row->mid, &stored)) {
-		bool replaces = may_replace(q, &stored, row);
+		bool replaces = may_replace(q, &stored, row, replayed);
 
 		if (!replaces && from_inbox && stored.flags & ROW_IMPORTED)
 			receive_announce(q, &stored);
@@ -216,7 +229,7 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body, bool re
 	insert_and_apply(q, row, body, from_inbox);
 	if (from_inbox)
 		receipts_on_copy(q, row);
-	if (row->flags & ROW_RESENT)
+	if (row->flags & ROW_RESENT || (from_inbox && row->flags & ROW_IMPORTED))
 		receive_announce(q, row);
 	return true;
 }

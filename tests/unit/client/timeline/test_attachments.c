@@ -7,6 +7,7 @@
 #include "client/attachments/limits.h"
 #include "client/attachments/module.h"
 #include "client/attachments/tus.h"
+#include "client/delivery/engine_impl.h"
 #include "client/quipu_kinds.h"
 #include "client/timeline/exchange/receive.h"
 #include "client/timeline/export.h"
@@ -653,24 +654,69 @@ static void a_view_once_message_without_its_file_cannot_be_opened(void **state)
 	assert_int_equal(open_once(&o), QUIPU_ERR_DENIED);
 }
 
-static void a_backup_lacks_the_key_and_stops_a_replay(void **state)
+/* Replaces the device with one that has imported the message. */
+static void import_once(struct once *o)
 {
 	struct timeline_cursor cursor = { 0 };
-	struct once o = new_once(BOB);
 	struct buf record = BUF_INIT;
 
-	deliver_once(&o);
+	deliver_once(o);
 	assert_int_equal(timeline_export(f.q, &cursor, 0, &record), TIMELINE_RECORD_MESSAGE);
-	assert_null(memmem(record.data, record.len, o.file.pointer.key, sizeof o.file.pointer.key));
-	teardown(state);
-	setup(state);
+	assert_null(
+		memmem(record.data, record.len, o->file.pointer.key, sizeof o->file.pointer.key));
+	teardown(NULL);
+	setup(NULL);
+	f.lamport = f.inbox = 100;
 	AZ(runtime_enter(f.q, 0, NULL));
 	assert_int_equal(timeline_import(f.q, buf_bytes(&record)), TIMELINE_RECORD_MESSAGE);
 	AZ(runtime_leave(f.q, 0, NULL));
+	buf_release(&record);
+}
+
+static void advance_cursor(uint64_t n)
+{
+	f.q->engine->meta.cursor = n;
+}
+
+static void a_backup_lacks_the_key_and_stops_a_replay(void **state)
+{
+	struct once o = new_once(BOB);
+
+	(void)state;
+	import_once(&o);
+	advance_cursor(o.record.n);
 	deliver_once(&o);
 	assert_int_equal(view_state(&o), QUIPU_VIEW_ELSEWHERE);
 	assert_int_equal(open_once(&o), QUIPU_ERR_DENIED);
-	buf_release(&record);
+}
+
+static void a_record_that_the_history_overtook_opens_once(void **state)
+{
+	struct once o = new_once(BOB);
+
+	(void)state;
+	import_once(&o);
+	advance_cursor(o.record.n + 1);
+	deliver_once(&o);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_UNOPENED);
+	serve(&o.file, 200);
+	AZ(open_once(&o));
+	deliver_once(&o);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_OPENED);
+	assert_false(has_key(&o));
+}
+
+static void an_overtaken_record_stays_closed_if_another_device_has_opened_it(void **state)
+{
+	struct once o = new_once(BOB);
+
+	(void)state;
+	import_once(&o);
+	deliver_opened(&o, ME);
+	advance_cursor(o.record.n + 1);
+	deliver_once(&o);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_OPENED);
+	assert_false(has_key(&o));
 }
 
 /* Imports a message with a photo when the server's clock and the device's are ahead of it by the
@@ -736,6 +782,8 @@ int main(void)
 		T(opening_on_another_device_erases_it_in_any_order),
 		T(its_sender_cannot_open_it_and_forgets_the_key),
 		T(a_backup_lacks_the_key_and_stops_a_replay),
+		T(a_record_that_the_history_overtook_opens_once),
+		T(an_overtaken_record_stays_closed_if_another_device_has_opened_it),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
