@@ -7,7 +7,7 @@
  *   the body (rows.h) with a varint length, which is empty if the message was deleted
  *
  * In place of the body, a view-once message has one byte, which is 1 if it was opened. Its record
- * makes the importing device ignore any copy that arrives later.
+ * makes the importing device ignore later copies, except as in supplies_view_once() (receive.c).
  *
  * A reader ignores unknown types and flags, and anything after the body. */
 #include "client/timeline/exchange/group_changes.h"

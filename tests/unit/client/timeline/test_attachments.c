@@ -706,6 +706,22 @@ static void a_record_that_the_history_overtook_opens_once(void **state)
 	assert_false(has_key(&o));
 }
 
+static void another_identity_key_cannot_fill_an_imported_message(void **state)
+{
+	struct once o = new_once(BOB);
+
+	(void)state;
+	o.record.identity = 1;
+	import_once(&o);
+	advance_cursor(o.record.n + 1);
+	o.record.identity = 2;
+	deliver_once(&o);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_ELSEWHERE);
+	o.record.identity = 1;
+	deliver_once(&o);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_UNOPENED);
+}
+
 static void an_overtaken_record_stays_closed_if_another_device_has_opened_it(void **state)
 {
 	struct once o = new_once(BOB);
@@ -783,6 +799,7 @@ int main(void)
 		T(its_sender_cannot_open_it_and_forgets_the_key),
 		T(a_backup_lacks_the_key_and_stops_a_replay),
 		T(a_record_that_the_history_overtook_opens_once),
+		T(another_identity_key_cannot_fill_an_imported_message),
 		T(an_overtaken_record_stays_closed_if_another_device_has_opened_it),
 	};
 
