@@ -25,6 +25,8 @@
 #include <stdlib.h>
 
 #define SAVE_INTERVAL_MS 60000
+/* A poll is lost whenever a connection breaks, so the status reports only a lasting failure. */
+#define MAJORITY_GRACE_MS (3 * TIME_POLL_MS)
 #define STARTUP_GRACE_MS 10000 /* no clock warnings this soon after startup, while peers connect */
 /* The ceiling is at least the date times LAMPORT_PER_MS. The date is capped (at the year 2074), so
  * that a clock far in the future cannot use up the range of timestamps. */
@@ -36,6 +38,7 @@ struct time_sync {
 	struct node_set members;       /* other than this node */
 	unsigned peers;		       /* their number */
 	uint64_t opened_ms, skewed_ms; /* monotonic; skewed_ms is 0 if never skewed */
+	uint64_t grace_end_ms;	       /* monotonic; see MAJORITY_GRACE_MS */
 	bool logged_skew, logged_suspension;
 	/* The current polling round. Only clock samples of the same round are compared. Otherwise
 	 * two clocks that were wrong one after the other could form a majority. */
@@ -119,6 +122,8 @@ static void evaluate_round(struct node *n)
 	struct time_sync *s = state_of(n);
 	unsigned members = s->peers + !node_is_worker(n);
 
+	if (s->time.has_majority)
+		s->grace_end_ms = node_now_ms(n) + MAJORITY_GRACE_MS;
 	if (s->peers)
 		cluster_time_vote(&s->time, s->round.offsets, s->round.count, members / 2 + 1);
 	update_ceiling(n);
@@ -333,13 +338,14 @@ struct clock *node_clock(struct node *n)
 void node_time_info(struct node *n, struct node_time_info *out)
 {
 	struct cluster_time *t = &state_of(n)->time;
+	bool in_grace = state_of(n)->peers && node_now_ms(n) < state_of(n)->grace_end_ms;
 
 	*out = (struct node_time_info){ .system_ms = clock_wall_ms(t->system),
 					.cluster_ms = clock_wall_ms(&t->clock),
 					.expiry_ms = clock_expiry_ms(&t->clock),
 					.skew_ms = cluster_time_skew_ms(t),
 					.has_peers = state_of(n)->peers != 0,
-					.has_majority = t->has_majority,
+					.has_majority = t->has_majority || in_grace,
 					.suspension = cluster_time_suspension(t) };
 }
 

@@ -27,7 +27,7 @@ struct node;
 struct node_time_info {
 	uint64_t system_ms, cluster_ms, expiry_ms; /* Unix time; see cluster_time.h */
 	int64_t skew_ms;			   /* system time minus reference time */
-	bool has_peers, has_majority;		   /* has_majority: most nodes agree on the time */
+	bool has_peers, has_majority;		   /* most nodes recently agreed on the time */
 	const char *suspension; /* why expiry is suspended (static string), or NULL */
 };
 

@@ -85,6 +85,30 @@ static void test_nothing_expires_without_clock_majority(void **state)
 	assert_time(info(2).cluster_ms, 0);
 }
 
+static void isolate_first_node(void)
+{
+	for (unsigned peer = 2; peer <= 3; peer++) {
+		net_sim_cut(cluster->net, 1, peer, true);
+		net_sim_cut(cluster->net, peer, 1, true);
+	}
+}
+
+static bool reports_no_majority(void)
+{
+	return !info(1).has_majority;
+}
+
+static void test_lost_poll_is_not_reported_but_isolation_is(void **state)
+{
+	(void)state;
+	isolate_first_node();
+	assert_false(run_until(reports_no_majority, 2 * TIME_POLL_MS * 1000));
+	net_sim_heal_all(cluster->net);
+	assert_false(run_until(reports_no_majority, 10 * S));
+	isolate_first_node();
+	assert_true(run_until(reports_no_majority, 10 * S));
+}
+
 static void test_majority_can_undo_clock_step_but_not_backdate(void **state)
 {
 	(void)state;
@@ -152,6 +176,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(test_wrong_minority_clock_is_outvoted),
 		TEST(test_nothing_expires_without_clock_majority),
+		TEST(test_lost_poll_is_not_reported_but_isolation_is),
 		TEST(test_majority_can_undo_clock_step_but_not_backdate),
 		TEST(test_lamport_ceiling_survives_correction_and_propagates),
 		TEST(test_repeated_small_clock_steps_are_detected),
