@@ -8,7 +8,8 @@ import { appOf, expect, introduce, POLL, ROOT, test, type Device, type Server } 
 import { heapMeter, installProbe, longestTask } from './probe';
 
 const MESSAGES = Number(process.env.QUIPU_BENCH_MESSAGES ?? 100_000);
-const CHATS = Math.max(10, Math.round(MESSAGES / 200));
+// An account can accept 4,500 contacts, and the sender of the backlog must be one of them.
+const CHATS = Math.min(4000, Math.max(10, Math.round(MESSAGES / 200)));
 const BACKLOG = Math.ceil(MESSAGES / 50);
 const CORPUS = path.resolve(ROOT, process.env.CORPUS ?? '');
 // The server accepts about one upload a second, so smaller files would only prolong the set-up.

@@ -246,6 +246,32 @@ static void message_that_sorts_into_a_segment_is_found(void **state)
 	assert_found("pending", .search = "pending");
 }
 
+/* The plaintext of the index consists of varints, most of which are small. */
+static void stored_index_is_indistinguishable_from_random_bytes(void **state)
+{
+	uint64_t count[256] = { 0 }, total = 0;
+	sqlite3_stmt *parts;
+	char text[32];
+
+	(void)state;
+	for (unsigned i = 0; i < FILLER * 4; i++) {
+		snprintf(text, sizeof text, "confidential %u", i);
+		receive(BOB, text);
+	}
+	update_index(1);
+	parts = db_query(f.db, "SELECT data FROM search_parts", "");
+	while (db_step(f.db, parts)) {
+		struct bytes part = db_blob(parts, 0);
+
+		assert_null(memmem(part.data, part.len, "confid", 6));
+		for (size_t i = 0; i < part.len; i++, total++)
+			count[part.data[i]]++;
+	}
+	assert_true(total > 256 * 100);
+	for (unsigned byte = 0; byte < 256; byte++)
+		assert_in_range(count[byte], total / 256 / 2, total / 256 * 2);
+}
+
 static void corrupt_segment_is_scanned(void **state)
 {
 	(void)state;
@@ -331,6 +357,7 @@ int main(void)
 		TEST(index_follows_edits_and_their_rejection),
 		TEST(controls_without_effect_keep_the_index),
 		TEST(message_that_sorts_into_a_segment_is_found),
+		TEST(stored_index_is_indistinguishable_from_random_bytes),
 		TEST(corrupt_segment_is_scanned),
 		TEST(pages_are_the_same_across_segments_and_holes),
 	};
