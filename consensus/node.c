@@ -38,6 +38,7 @@
 #include "consensus/replica/scrub_node.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/reshard/driver.h"
+#include "consensus/retention/distributor.h"
 #include "consensus/retention/retention.h"
 #include "consensus/runtime/cold_read.h"
 #include "consensus/runtime/loop.h"
@@ -97,6 +98,7 @@ static void create_modules(struct node *n, struct node_modules *m)
 	m->installer = installer_create(n);
 	m->snapshot_sender = snapshot_sender_create(n);
 	m->retention = retention_create(n);
+	policy_distributor_start(n);
 	m->quiescence = quiescence_create(n);
 	m->subscription_server = subscription_server_create(n);
 	m->subscription_client = subscription_client_create(n);

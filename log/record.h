@@ -24,6 +24,14 @@ enum record_kind {
 	RECORD_REDACT = 8,     /* Retention may delete the payloads that this record lists. */
 	RECORD_OPERATOR = 9,   /* An operator's action. The payload is a JSON object. */
 	RECORD_SIGNERS = 10,   /* A new signer set or epoch (base/proto/msglog.h). */
+	/* A hold on the account in `key` was placed or released. The payload is a struct hold. */
+	RECORD_HOLD = 11,
+	/* A hold on the account in `sender` keeps payloads of the erased account in `key`. */
+	RECORD_ERASE_DEFERRED = 12,
+	/* Earlier records order the deletion of all payloads of the erased account in `key`. */
+	RECORD_ERASE_COMMITTED = 13,
+	RECORD_ATTESTATION =
+		14, /* A replica has carried out such deletions (base/proto/msglog.h). */
 };
 enum record_flags {
 	RECORD_REDACTED = 1,   /* Compaction has deleted the nonce and payload. */
@@ -76,14 +84,30 @@ static inline void record_mark_moved(struct record *r, uint32_t shard)
 	r->first_time_ms = r->time_ms;
 }
 
+/* Returns true for the kinds that outlive a trim (consensus/fsm/permanent.h). */
+static inline bool record_is_permanent(unsigned kind)
+{
+	return kind == RECORD_OPERATOR || kind == RECORD_HOLD || kind == RECORD_ERASE ||
+	       kind == RECORD_ERASE_DEFERRED || kind == RECORD_ERASE_COMMITTED ||
+	       kind == RECORD_ATTESTATION;
+}
+
 /* Returns the name by which programs print a kind, or "unknown". */
 static inline const char *record_kind_name(unsigned kind)
 {
 	static const char *const names[] = {
-		[RECORD_MESSAGE] = "message",	  [RECORD_RECEIPT] = "receipt",
-		[RECORD_DIRECTORY] = "directory", [RECORD_ERASE] = "erase",
-		[RECORD_TRIM] = "trim",		  [RECORD_REDACT] = "redact",
-		[RECORD_OPERATOR] = "operator",	  [RECORD_SIGNERS] = "signers",
+		[RECORD_MESSAGE] = "message",
+		[RECORD_RECEIPT] = "receipt",
+		[RECORD_DIRECTORY] = "directory",
+		[RECORD_ERASE] = "erase",
+		[RECORD_TRIM] = "trim",
+		[RECORD_REDACT] = "redact",
+		[RECORD_OPERATOR] = "operator",
+		[RECORD_SIGNERS] = "signers",
+		[RECORD_HOLD] = "hold",
+		[RECORD_ERASE_DEFERRED] = "erase-deferred",
+		[RECORD_ERASE_COMMITTED] = "erase-committed",
+		[RECORD_ATTESTATION] = "attestation",
 	};
 
 	return kind < sizeof names / sizeof *names && names[kind] ? names[kind] : "unknown";

@@ -161,6 +161,56 @@ int msglog_signers_parse(struct msglog_signers *set, const void *p, size_t n, st
 	return parse_signers(set, &note, p, n, e);
 }
 
+/* ---- Attestations ------------------------------------------------------------------------ */
+
+void msglog_attestation_put(struct buf *out, const struct msglog_signers *set, uint64_t size,
+			    unsigned node, const struct sign_key *key, uint64_t time_s)
+{
+	struct note_key name = msglog_node_key(set->id.cluster, node, key->public);
+	char origin[NOTE_NAME_MAX];
+	struct buf text = BUF_INIT;
+
+	format_origin(origin, &set->id, "erased");
+	note_put_text(&text, origin, size, set->hash);
+	buf_printf(&text, "%" PRIu64 "\n", set->version);
+	buf_put(out, text.data, text.len);
+	buf_u8(out, '\n');
+	note_sign(out, cursor_of(text.data, text.len), &name, key, time_s);
+	buf_release(&text);
+}
+
+int msglog_attestation_parse(struct msglog_attestation *a, const void *p, size_t n, struct err *e)
+{
+	struct cursor in;
+
+	*a = (struct msglog_attestation){ 0 };
+	if (note_parse(&a->note, p, n, e))
+		return ERR_FORMAT;
+	in = a->note.extensions;
+	a->signers_version = note_get_number(&in, TLOG_SIZE_MAX);
+	if (!note_skip(&in, "\n") || !cursor_done(&in) || !a->signers_version)
+		return err_set(e, ERR_FORMAT, "the attestation names no signer set");
+	return 0;
+}
+
+int msglog_attestation_verify(struct msglog_attestation *a, const struct msglog_signers *set,
+			      struct err *e)
+{
+	char origin[NOTE_NAME_MAX];
+
+	format_origin(origin, &set->id, "erased");
+	if (strcmp(a->note.origin, origin) || memcmp(a->note.root, set->hash, SHA256_LEN))
+		return err_set(e, ERR_SIGNATURE, "the attestation is for another signer set");
+	for (a->member = 0; a->member < set->n; a->member++) {
+		const struct msglog_signer *signer = &set->signer[a->member];
+		struct note_key key = msglog_node_key(set->id.cluster, signer->node, signer->key);
+
+		if (!note_verify(&a->note, &key, &a->time_s))
+			return 0;
+	}
+	return err_set(e, ERR_SIGNATURE, "the attestation is not signed by a replica");
+}
+
 /* ---- Trust files ------------------------------------------------------------------------- */
 
 #define WITNESS_QUORUM_UNSET UINT_MAX /* only during parsing */

@@ -28,6 +28,14 @@
  * The pins let a verifier trust the shards that were added after its trust file was written, and
  * notice a source that omits them (docs/decisions/0049-proofs-across-slot-moves.md).
  *
+ * An attestation is a note that one replica cosigns. It states that the replica's segment files no
+ * longer contain the payloads whose deletion the first SIZE records of the log have ordered:
+ *
+ *   quipu/CLUSTER/erased/EPOCH/SHARD-of-SHARDS
+ *   SIZE
+ *   HASH                of the signer set to which the replica belongs, in base64
+ *   VERSION             of that set
+ *
  * The functions keep no state and are thread-safe. */
 #ifndef QUIPU_BASE_PROTO_MSGLOG_H
 #define QUIPU_BASE_PROTO_MSGLOG_H
@@ -94,6 +102,27 @@ static inline unsigned msglog_endorsements_needed(const struct msglog_signers *s
 {
 	return (set->n + 1) / 2;
 }
+
+/* ---- Attestations ------------------------------------------------------------------------ */
+
+/* Appends the attestation of `node`, a member of `set`. time_s is Unix time. */
+void msglog_attestation_put(struct buf *out, const struct msglog_signers *set, uint64_t size,
+			    unsigned node, const struct sign_key *key, uint64_t time_s);
+
+struct msglog_attestation {
+	struct note note; /* Points into the input. Its `root` is the hash of the signer set. */
+	uint64_t signers_version;
+	/* Set by msglog_attestation_verify(): */
+	unsigned member; /* The signer's index in the set. */
+	uint64_t time_s;
+};
+
+/* Parses an attestation without verifying it. Returns 0 or ERR_FORMAT. */
+int msglog_attestation_parse(struct msglog_attestation *a, const void *p, size_t n, struct err *e);
+/* Verifies that the attestation names `set`, and that a member has signed it. Returns 0 or
+ * ERR_SIGNATURE. */
+int msglog_attestation_verify(struct msglog_attestation *a, const struct msglog_signers *set,
+			      struct err *e);
 
 /* ---- Trust files ------------------------------------------------------------------------- */
 

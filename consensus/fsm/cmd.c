@@ -9,15 +9,17 @@
  *   REVOKE        struct cmd_revoke (node_row.tbl)
  *   REPLICA_MOVE  struct replica_move (node_row.tbl)
  *   SHARD_ADD     shard, number of voters varints; per voter: node ID varint, disk ID 16
- *   INHERIT       struct cmd_policies (cmd.tbl)
+ *   POLICY        struct retention_policy (cmd.tbl)
  *   RETAIN        op u8, then:
  *     TRIM        base, end, epoch varints
  *     DEAD        base, end, epoch, generation, block varints; bitmap lv
  *     COMPACT     base, end, epoch, generation varints
  *     ROLL        nothing
  *     SUMMARIES   end varint, summaries lv
- *     POLICY      TTL in milliseconds, varint; likewise MINIMUM and CONSUMER_HOLD
+ *     TTL         milliseconds, varint; likewise MINIMUM and CONSUMER_HOLD
  *     EXPIRE      as TRIM
+ *     DISTRIBUTED version, epoch varints
+ *     ERASURE     key, held key, end varints
  *   MOVE          see move_cmd.c
  *
  * A result is a status varint and the data lv. */
@@ -42,7 +44,7 @@ bool cmd_is_system(const uint8_t *p, size_t n)
 	case SYSTEM_CMD_RETAIN:
 	case SYSTEM_CMD_MOVE:
 	case SYSTEM_CMD_SHARD_ADD:
-	case SYSTEM_CMD_INHERIT:
+	case SYSTEM_CMD_POLICY:
 		return true;
 	}
 	return false;
@@ -72,10 +74,19 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 		buf_varint(out, r->end);
 		buf_lv(out, r->bytes, r->bytes_len);
 		break;
-	case RETAIN_POLICY:
+	case RETAIN_TTL:
 	case RETAIN_MINIMUM:
 	case RETAIN_CONSUMER_HOLD:
 		buf_varint(out, r->ttl_ms);
+		break;
+	case RETAIN_DISTRIBUTED:
+		buf_varint(out, r->version);
+		buf_varint(out, r->epoch);
+		break;
+	case RETAIN_ERASURE:
+		buf_varint(out, r->key);
+		buf_varint(out, r->held_key);
+		buf_varint(out, r->end);
 		break;
 	}
 }
@@ -114,8 +125,8 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 	case SYSTEM_CMD_SHARD_ADD:
 		shard_encode(out, &c->added);
 		break;
-	case SYSTEM_CMD_INHERIT:
-		cmd_policies_put(out, &c->policies);
+	case SYSTEM_CMD_POLICY:
+		retention_policy_put(out, &c->policy);
 		break;
 	case SYSTEM_CMD_RETAIN:
 		retain_encode(out, &c->retain);
@@ -155,13 +166,22 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 		r->end = cursor_varint_max(in, U53_MAX);
 		r->bytes = cursor_lv(in, RETAIN_SUMMARIES_MAX, &n);
 		break;
-	case RETAIN_POLICY:
+	case RETAIN_TTL:
 		r->ttl_ms = cursor_varint_max(in, TTL_MAX_S * 1000ull);
 		in->bad |= r->ttl_ms < RETAIN_TTL_MIN_MS;
 		break;
 	case RETAIN_MINIMUM:
 	case RETAIN_CONSUMER_HOLD:
 		r->ttl_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
+		break;
+	case RETAIN_DISTRIBUTED:
+		r->version = cursor_varint_max(in, U53_MAX);
+		r->epoch = cursor_varint_max(in, UINT32_MAX);
+		break;
+	case RETAIN_ERASURE:
+		r->key = cursor_varint(in);
+		r->held_key = cursor_varint(in);
+		r->end = cursor_varint_max(in, U53_MAX);
 		break;
 	default:
 		in->bad = true;
@@ -229,8 +249,8 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 	case SYSTEM_CMD_SHARD_ADD:
 		shard_decode(&c->added, &in);
 		break;
-	case SYSTEM_CMD_INHERIT:
-		in.bad = !cmd_policies_get(&c->policies, p + 1, n - 1);
+	case SYSTEM_CMD_POLICY:
+		in.bad = !retention_policy_get(&c->policy, p + 1, n - 1);
 		in.p = in.end;
 		break;
 	case SYSTEM_CMD_RETAIN:

@@ -23,10 +23,13 @@
 #define CMD_MAX (100u << 10)	   /* bytes in an encoded command */
 #define RESULT_DATA_MAX (1u << 20) /* bytes of data in a result */
 #define TTL_MAX_S (30u * 86400)	   /* longest lifetime of a record, and the default */
-#define FEATURE_MIN 1u		   /* lowest feature level that this program supports */
-#define FEATURE_MAX 1u		   /* highest one; see consensus/cluster/feature.h */
-#define FEATURE_LEVEL_MAX 65535u   /* limit of its encoding */
-#define U53_MAX ((1ull << 53) - 1) /* largest integer that JSON carries exactly */
+#define RETAIN_TTL_MIN_MS 1000u
+#define RETAIN_KEEP_MAX_S (3660u * 86400) /* limit of RETAIN_MINIMUM and RETAIN_CONSUMER_HOLD */
+#define HELD_KEYS_MAX 7000		  /* their list must fit into a row */
+#define FEATURE_MIN 1u			  /* lowest feature level that this program supports */
+#define FEATURE_MAX 1u			  /* highest one; see consensus/cluster/feature.h */
+#define FEATURE_LEVEL_MAX 65535u	  /* limit of its encoding */
+#define U53_MAX ((1ull << 53) - 1)	  /* largest integer that JSON carries exactly */
 /* Growth rate and limit of the Lamport ceiling, the highest Lamport timestamp that a client may
  * claim to have seen (consensus/cluster/time_sync.h). The limit keeps the last 2^50 timestamps
  * out of reach, so that a client cannot exhaust a shard's clock. */
@@ -71,27 +74,27 @@ enum system_cmd_type {
 	SYSTEM_CMD_RETAIN = 20,	      /* see enum retain_op */
 	SYSTEM_CMD_MOVE = 21,	      /* a step of a slot move (consensus/reshard/) */
 	SYSTEM_CMD_SHARD_ADD = 24,    /* adds an empty shard; for the metadata shard only */
-	SYSTEM_CMD_INHERIT = 25, /* sets the retention policies that the shard does not have yet */
+	SYSTEM_CMD_POLICY = 25,	      /* updates a shard's copy of the retention policy */
 };
 
-/* Operators propose the three policies. The leader's segment scan proposes the others
- * (consensus/retention/retention.h). */
+/* Only the metadata shard accepts those that concern the policy (consensus/fsm/policy.h). The
+ * leader's segment scan proposes the others (consensus/retention/retention.h). */
 enum retain_op {
 	RETAIN_TRIM = 1,	   /* deletes the records before `end` */
 	RETAIN_DEAD = 2,	   /* stores one block of a segment's bitmap of dead records */
 	RETAIN_COMPACT = 3,	   /* requests compaction of a segment with that bitmap */
 	RETAIN_ROLL = 4,	   /* seals the open segment */
 	RETAIN_SUMMARIES = 5,	   /* saves summaries of records that are about to be trimmed */
-	RETAIN_POLICY = 6,	   /* sets the shard's TTL */
-	RETAIN_MINIMUM = 16,	   /* sets the policy of fsm_minimum_retention_ms() */
-	RETAIN_CONSUMER_HOLD = 17, /* sets the policy of fsm_consumer_hold_ms() */
+	RETAIN_TTL = 6,		   /* sets the policy's ttl_ms */
+	RETAIN_MINIMUM = 16,	   /* sets its minimum_ms */
+	RETAIN_CONSUMER_HOLD = 17, /* sets its consumer_hold_ms */
 	RETAIN_EXPIRE = 18,	   /* hides the records before `end` from inboxes, but keeps them */
+	RETAIN_DISTRIBUTED = 19,   /* records that every shard has a version of the policy */
+	RETAIN_ERASURE = 20,	   /* defers or commits an erasure (consensus/fsm/erasure.h) */
 };
 
 #define RETAIN_BITS_MAX 8192u		 /* bytes in a bitmap block: 65,536 records */
 #define RETAIN_SUMMARIES_MAX (48u << 10) /* bytes of summaries in one command */
-#define RETAIN_TTL_MIN_MS 1000u
-#define RETAIN_KEEP_MAX_S (3660u * 86400) /* limit of RETAIN_MINIMUM and RETAIN_CONSUMER_HOLD */
 
 struct cmd_retain {
 	unsigned op;	      /* enum retain_op */
@@ -100,8 +103,10 @@ struct cmd_retain {
 	uint32_t gen, block;  /* the segment's next generation; index of the bitmap block */
 	const uint8_t *bytes; /* the bitmap block or the summaries */
 	uint32_t bytes_len;
-	uint64_t ttl_ms;    /* the new value of a policy */
-	const uint8_t *raw; /* set by the decoder: the command without its type byte */
+	uint64_t ttl_ms;	/* the new value of a policy */
+	uint64_t version;	/* DISTRIBUTED: of the policy; `epoch` is then the cluster epoch */
+	uint64_t key, held_key; /* ERASURE: see struct erasure, whose `offset` is `end` */
+	const uint8_t *raw;	/* set by the decoder: the command without its type byte */
 	uint32_t raw_len;
 };
 
@@ -128,7 +133,7 @@ struct system_cmd {
 	const uint8_t *bytes; /* MOVE: the whole command, including its type byte */
 	uint32_t bytes_len;
 	struct cmd_shard added;
-	struct cmd_policies policies;
+	struct retention_policy policy;
 };
 
 /* Returns true if the encoded command belongs to the consensus layer. It may be malformed. */
@@ -146,7 +151,7 @@ enum system_query_type {
 	/* Is followed by a shard u32, a node ID u16 and a disk ID. Returns the first SHARD_ADD
 	 * command from that shard on that has this voter, or FSM_NOT_FOUND. */
 	SYSTEM_QUERY_ADDED_SHARD = 24,
-	SYSTEM_QUERY_POLICIES = 25, /* a shard's retention policies */
+	SYSTEM_QUERY_POLICY = 25, /* the version of a shard's retention policy */
 };
 #define SHARD_QUERY_SIZE 23 /* of SYSTEM_QUERY_ADDED_SHARD */
 

@@ -1,30 +1,19 @@
-/* Extends holds and erasure to the records that a key has left in the logs of its former owners.
+/* Extends erasure to the records that a key has left in the logs of its former owners.
  *
- * A former owner has deleted the key's rows, so it keeps one retention verdict for all of those
- * records. The current owner lists the former owners, and queues a notification for each when the
- * verdict changes. Notifications can come from successive owners in any order, so they carry a
- * version that moves with the key. */
+ * A former owner has deleted the key's rows, so it keeps one row for all of those records. The
+ * current owner lists the former owners, and queues a notification for each when the key is
+ * erased. */
 #include "base/codec/big_endian.h"
+#include "consensus/fsm/erasure.h"
 #include "consensus/fsm/former_owner.h"
 #include "log/meta/recovery_marker.h"
 
 #include <string.h>
 
-struct owners_row {
-	uint64_t version;
-	uint16_t shards[];
-} PACKED;
-
-struct queued_verdict {
-	uint64_t version;
-	uint8_t verdict;
-} PACKED;
-
 struct departed_row {
-	uint64_t version;
-	uint8_t verdict; /* enum retain_verdict */
-	uint64_t end;	 /* the key's records are before this offset */
-	uint64_t floor;	 /* of its inbox */
+	uint64_t end;	/* the key's records are before this offset */
+	uint64_t floor; /* of its inbox */
+	uint8_t erased;
 } PACKED;
 
 #define QUEUE_KEY 12
@@ -40,20 +29,19 @@ static void *get_key_row(struct fsm *m, unsigned table, uint64_t key, uint32_t *
 void former_owner_add_source(struct fsm *m, uint64_t key)
 {
 	uint16_t source = (uint16_t)fsm_transfer(m)->source;
-	uint32_t len = sizeof(struct owners_row), i;
-	struct owners_row *row = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
+	uint32_t len = 0;
+	uint8_t *shards = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
 
-	for (i = 0; i < (len - sizeof *row) / 2; i++)
-		if (row->shards[i] == source)
+	for (uint32_t at = 0; at < len; at += 2)
+		if (get_u16(shards + at) == source)
 			return;
-	row = row_put_id(m->store, SYSTEM_TABLE_FORMER_OWNERS, key, len + 2);
-	row->shards[i] = source;
+	shards = row_put_id(m->store, SYSTEM_TABLE_FORMER_OWNERS, key, len + 2);
+	put_u16(shards + len, source);
 }
 
 static void import_owners(struct fsm *m, const struct moved_row *row)
 {
-	if (row->len < sizeof(struct owners_row) ||
-	    row->len > sizeof(struct owners_row) + 2 * SHARDS_MAX || row->len % 2)
+	if (!row->len || row->len > 2 * SHARDS_MAX || row->len % 2)
 		return;
 	fsm_store_row(m, row);
 	former_owner_add_source(m, get_be64(row->key));
@@ -82,20 +70,15 @@ static void purge_inbox(struct fsm *m, const struct moved_row *row)
 {
 	bool was_owner = fsm_transfer(m)->phase == TRANSFER_PURGING;
 	uint64_t key = get_be64(row->key);
-	enum retain_verdict verdict = was_owner ? m->ops->move->key_verdict(m, key) : VERDICT_DEAD;
+	bool erased = was_owner && m->ops->move->key_is_erased(m, key);
 	uint64_t floor = was_owner ? m->ops->move->key_floor(m, key) : 0;
-	const struct owners_row *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, NULL);
-	uint64_t version = owners ? owners->version : 0;
 	struct departed_row *departed = row_put_id(m->store, SYSTEM_TABLE_DEPARTED, key,
 						   sizeof *departed);
 
 	departed->end = store_meta(m->store)->next_offset;
 	if (was_owner)
 		departed->floor = floor;
-	if (was_owner && version >= departed->version) {
-		departed->version = version;
-		departed->verdict = (uint8_t)verdict;
-	}
+	departed->erased |= erased;
 }
 
 const struct table_rule *former_owner_rule(unsigned table)
@@ -128,17 +111,17 @@ bool fsm_classify_moved(struct fsm *m, const struct record_summary *record, bool
 
 	if (row && record->offset < row->end) {
 		/* No reader needs a copy that has been copied again or was never served. */
-		*verdict = record->moved ? VERDICT_ERASED : (enum retain_verdict)row->verdict;
-		/* Readers of the log skip copies, so an original must outlast its copy. */
-		if (*verdict == VERDICT_DEAD && !expired && record->n > row->floor)
-			*verdict = VERDICT_LIVE;
+		if (record->moved || row->erased)
+			*verdict = VERDICT_ERASED;
+		else /* Readers of the log skip copies, so an original must outlast its copy. */
+			*verdict = expired || record->n <= row->floor ? VERDICT_DEAD : VERDICT_LIVE;
 		return true;
 	}
 	*verdict = VERDICT_LIVE;
 	return !fsm_key_readable(m, record->key);
 }
 
-/* ---- Forwarding verdicts ----------------------------------------------------------------- */
+/* ---- Forwarding erasures ----------------------------------------------------------------- */
 
 static void make_queue_key(uint8_t name[QUEUE_KEY], uint64_t key, uint32_t shard)
 {
@@ -146,30 +129,25 @@ static void make_queue_key(uint8_t name[QUEUE_KEY], uint64_t key, uint32_t shard
 	put_be32(name + 8, shard);
 }
 
-void fsm_key_verdict_changed(struct fsm *m, uint64_t key)
+void fsm_erase_key(struct fsm *m, uint64_t key, const uint8_t nonce[16])
 {
 	uint8_t name[QUEUE_KEY];
-	struct queued_verdict value;
+	const uint8_t *shards;
 	uint32_t len;
-	struct owners_row *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
 
-	if (!owners)
-		return;
-	owners->version++;
-	row_dirty(m->store, owners);
-	value.version = owners->version;
-	value.verdict = (uint8_t)m->ops->move->key_verdict(m, key);
-	for (uint32_t i = 0; i < (len - sizeof *owners) / 2; i++) {
-		owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
-		make_queue_key(name, key, owners->shards[i]);
-		row_set(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, &value,
-			sizeof value);
+	erasure_start(m, key);
+	fsm_add_record(m, RECORD_ERASE, nonce)->key = key;
+	for (uint32_t at = 0;
+	     (shards = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len)) && at < len;
+	     at += 2) {
+		make_queue_key(name, key, get_u16(shards + at));
+		row_put(m->store, SYSTEM_TABLE_ERASURE_QUEUE, name, QUEUE_KEY, 1);
+		m->events |= FSM_EVENT_SLOTS;
 	}
-	m->events |= FSM_EVENT_SLOTS;
 }
 
 struct queue_walk {
-	struct verdict_scan *scan;
+	struct erasure_queue_scan *scan;
 	struct move_cmd *cmd;
 	unsigned skipped;
 };
@@ -178,26 +156,23 @@ static bool on_queue_row(void *arg, const void *key, unsigned key_len, const voi
 			 uint32_t len)
 {
 	const uint8_t *name = key;
-	const struct queued_verdict *row = value;
 	struct queue_walk *w = arg;
 	uint32_t shard = key_len == QUEUE_KEY ? get_be32(name + 8) : SHARDS_MAX;
 
-	if (shard >= SHARDS_MAX || len != sizeof *row)
+	(void)value;
+	(void)len;
+	if (shard >= SHARDS_MAX)
 		return true;
 	w->scan->found = true;
 	w->scan->key = get_be64(name);
 	w->scan->shard = shard + 1;
 	if (shard_bitmap_test(w->scan->failed, shard))
 		return ++w->skipped < SCAN_ROWS_MAX;
-	*w->cmd = (struct move_cmd){ .op = MOVE_OP_VERDICT,
-				     .key = w->scan->key,
-				     .target = shard,
-				     .version = row->version,
-				     .verdict = row->verdict };
+	*w->cmd = (struct move_cmd){ .op = MOVE_OP_ERASE, .key = w->scan->key, .target = shard };
 	return false;
 }
 
-int former_owner_next_verdict(struct fsm *m, struct verdict_scan *scan, struct move_cmd *c,
+int former_owner_next_erasure(struct fsm *m, struct erasure_queue_scan *scan, struct move_cmd *c,
 			      struct err *e)
 {
 	struct queue_walk w = { .scan = scan, .cmd = c };
@@ -206,26 +181,22 @@ int former_owner_next_verdict(struct fsm *m, struct verdict_scan *scan, struct m
 
 	*c = (struct move_cmd){ 0 };
 	make_queue_key(from, scan->key, scan->shard);
-	rv = row_walk_from(m->store, SYSTEM_TABLE_VERDICT_QUEUE, from, QUEUE_KEY, on_queue_row, &w,
+	rv = row_walk_from(m->store, SYSTEM_TABLE_ERASURE_QUEUE, from, QUEUE_KEY, on_queue_row, &w,
 			   e);
 	scan->ended = !c->op && w.skipped < SCAN_ROWS_MAX;
 	return rv;
 }
 
-static void apply_verdict(struct fsm *m, const struct move_cmd *c, const uint8_t nonce[16])
+static void apply_erase(struct fsm *m, const struct move_cmd *c, const uint8_t nonce[16])
 {
 	struct departed_row *row = row_put_id(m->store, SYSTEM_TABLE_DEPARTED, c->key, sizeof *row);
 	struct record *record;
 
-	if (c->version <= row->version)
+	if (row->erased)
 		return;
-	row->version = c->version;
-	row->verdict = (uint8_t)c->verdict;
-	fsm_invalidate_scans(m);
-	if (c->verdict != VERDICT_ERASED)
-		return;
+	row->erased = true;
+	erasure_start(m, c->key);
 	/* An auditor of this log must see why the payloads disappear. */
-	m->erased++;
 	record = fsm_add_record(m, RECORD_ERASE, nonce);
 	record->key = c->key;
 	record_mark_moved(record, m->shard);
@@ -234,15 +205,12 @@ static void apply_verdict(struct fsm *m, const struct move_cmd *c, const uint8_t
 int former_owner_apply(struct fsm *m, const struct move_cmd *c, const uint8_t nonce[16])
 {
 	uint8_t name[QUEUE_KEY];
-	const struct queued_verdict *row;
 
-	if (c->op == MOVE_OP_VERDICT) {
-		apply_verdict(m, c, nonce);
+	if (c->op == MOVE_OP_ERASE) {
+		apply_erase(m, c, nonce);
 		return FSM_OK;
 	}
 	make_queue_key(name, c->key, (uint32_t)c->target);
-	row = row_get(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, NULL);
-	if (row && row->version == c->version)
-		row_del(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY);
+	row_del(m->store, SYSTEM_TABLE_ERASURE_QUEUE, name, QUEUE_KEY);
 	return FSM_OK;
 }

@@ -14,8 +14,8 @@ void former_owner_add_source(struct fsm *m, uint64_t key);
 /* Returns the offset before which this shard's records of `key` were left behind, or 0. */
 uint64_t former_owner_end(struct fsm *m, uint64_t key);
 
-/* One pass over the queue of verdicts. Zeros are the start. */
-struct verdict_scan {
+/* One pass over the queue of erasures. Zeros are the start. */
+struct erasure_queue_scan {
 	uint64_t key; /* with `shard`, the next row */
 	uint32_t shard;
 	bool found, ended; /* the pass has seen a row; it has reached the end of the queue */
@@ -23,9 +23,9 @@ struct verdict_scan {
 	uint8_t failed[SHARDS_MAX / 8]; /* bitmap of the shards that the pass skips */
 };
 
-/* Advances the pass by a bounded number of rows. Sets `c` to a MOVE_OP_VERDICT that has to be sent
+/* Advances the pass by a bounded number of rows. Sets `c` to a MOVE_OP_ERASE that has to be sent
  * to shard c->target, or c->op to 0 if it found none. Returns 0 or a store error. */
-int former_owner_next_verdict(struct fsm *m, struct verdict_scan *scan, struct move_cmd *c,
+int former_owner_next_erasure(struct fsm *m, struct erasure_queue_scan *scan, struct move_cmd *c,
 			      struct err *e);
 
 #endif

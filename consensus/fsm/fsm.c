@@ -8,6 +8,7 @@
 #include "base/minmax.h"
 #include "consensus/fsm/fsm.h"
 #include "consensus/fsm/fsm_impl.h"
+#include "consensus/fsm/policy.h"
 #include "consensus/fsm/move_cmd.h"
 #include "consensus/fsm/transfer.h"
 #include "consensus/raft/raft_group.h"
@@ -164,7 +165,7 @@ static int apply_move(struct fsm *m, const uint8_t *cmd, size_t len, const uint8
 		return FSM_BAD_REQUEST;
 	if (c.op <= MOVE_OP_REPORT)
 		status = move_queue_apply(m, &c, &result);
-	else if (c.op < MOVE_OP_VERDICT)
+	else if (c.op < MOVE_OP_ERASE)
 		status = transfer_apply(m, &c, &result);
 	else
 		status = former_owner_apply(m, &c, nonce);
@@ -194,8 +195,8 @@ static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const
 	case SYSTEM_CMD_SHARD_ADD:
 		r->status = shard_table_fsm_add(m, c.added.shard, cmd, len);
 		break;
-	case SYSTEM_CMD_INHERIT:
-		retention_fsm_inherit(m, &c.policies);
+	case SYSTEM_CMD_POLICY:
+		r->status = policy_apply_copy(m, &c.policy);
 		break;
 	case SYSTEM_CMD_NODE_SET:
 		r->status = node_fsm_apply(m, &c.node, &node);
@@ -363,6 +364,7 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: it has trailing bytes",
 			       (unsigned long long)e->index);
 	*n = h.count;
+	permanent_save_batch(m);
 	transfer_log_changes(m);
 	if (m->result_data->len)
 		attach_result_data(m, *n);
@@ -383,9 +385,12 @@ int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result
 		r->status = len == SHARD_QUERY_SIZE ? shard_table_fsm_query(m, query, out) :
 						      FSM_BAD_REQUEST;
 		break;
-	case SYSTEM_QUERY_POLICIES:
-		retention_fsm_query(m, out);
+	case SYSTEM_QUERY_POLICY: {
+		struct policy_result policy = policy_status(m);
+
+		policy_result_put(out, &policy);
 		break;
+	}
 	case SYSTEM_QUERY_NODES:
 		r->status = node_fsm_query(m, out);
 		break;

@@ -43,7 +43,9 @@ enum system_table {
 	SYSTEM_TABLE_TRANSFER = 7,
 	SYSTEM_TABLE_FORMER_OWNERS = 8,
 	SYSTEM_TABLE_DEPARTED = 9,
-	SYSTEM_TABLE_VERDICT_QUEUE = 10,
+	SYSTEM_TABLE_ERASURE_QUEUE = 10,
+	SYSTEM_TABLE_ERASURE = 11,
+	SYSTEM_TABLE_PERMANENT = 12,
 	SYSTEM_TABLE_RETAIN = 20,
 	SYSTEM_TABLE_RESTRICTION = 78,
 };
@@ -89,9 +91,6 @@ struct fsm {
 	/* A command that queues work for a consumer in a row, instead of appending a record, may
 	 * set this to a number that identifies the work in the shard. It starts as 0. */
 	uint64_t job;
-	/* The application increments this when it erases the records of a key. Retention then
-	 * scans the segments for their content. */
-	uint64_t erased;
 	/* Flags that applying sets. The code that reacts to a flag clears it. */
 	bool nodes_changed, feature_raised;
 	/* Bits defined by the application. After each batch, the node passes them to its subsystems
@@ -118,12 +117,11 @@ struct command_cost {
 
 enum retain_verdict {
 	VERDICT_LIVE,	/* keep the record */
-	VERDICT_HELD,	/* keep the record even after its TTL */
 	VERDICT_DEAD,	/* delete the record when convenient */
 	VERDICT_ERASED, /* delete the record's content as soon as possible */
 };
 
-/* The application's part in retention (retention.h). All callbacks but one are required. */
+/* The application's part in retention (retention.h). All callbacks but two are required. */
 struct fsm_retention_ops {
 	/* Decides on the leader whether a record is still needed. now_ms is Unix time, and
 	 * ttl_ms is the shard's TTL. */
@@ -132,6 +130,9 @@ struct fsm_retention_ops {
 	/* Optional. Returns true if a reader of the log still needs a record that classify() would
 	 * delete. The record is then kept as it is under the minimum retention. */
 	bool (*is_unread)(struct fsm *m, const struct record_summary *record, uint64_t now_ms);
+	/* Optional. Returns true if a hold covers a record, although neither its key nor its sender
+	 * is held. It is called only while some key is held. */
+	bool (*is_held)(struct fsm *m, const struct record_summary *record);
 	/* Returns false to veto, while it is applied, a trim of the records before `end`. */
 	bool (*may_trim)(struct fsm *m, uint64_t end);
 	/* Called on the leader for a record that may be trimmed. If some of its metadata must
@@ -192,12 +193,6 @@ struct record *fsm_add_record(struct fsm *m, uint8_t kind, const uint8_t nonce[1
  * such as an expiry time, that was at most horizon_ms in the future when it was written. Returns
  * stored_ms, or 0 (long past) if it is now well beyond that horizon. */
 uint64_t fsm_checked_deadline(const struct fsm *m, uint64_t stored_ms, uint64_t horizon_ms);
-/* Returns the shard's TTL: the longest lifetime of a record. */
-uint64_t fsm_ttl_ms(struct fsm *m);
-/* Returns the age before which no record is deleted, except that erasure removes payloads. */
-uint64_t fsm_minimum_retention_ms(struct fsm *m);
-/* Returns the age up to which a consumer can keep a record from being deleted; 0 disables that. */
-uint64_t fsm_consumer_hold_ms(struct fsm *m);
 /* Returns the lifetime of a record in milliseconds: its own TTL, limited to ttl_ms. */
 uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms);
 /* Returns the epoch of the retention policy. Scan results of an older epoch are rejected. */
@@ -274,8 +269,6 @@ struct restore_row fsm_last_restore(struct fsm *m);
 void fsm_inherit_restore(struct fsm *m, uint32_t epoch);
 /* Returns the current shard count, or 0 unless `m` is an initialized metadata shard. */
 uint32_t fsm_shard_count(struct fsm *m);
-/* Returns true if all retention policies have been set, as they are after SYSTEM_CMD_INHERIT. */
-bool fsm_has_policies(struct fsm *m);
 /* Reads a node's row from the metadata shard. Returns false if there is none. */
 bool fsm_get_node(struct fsm *m, uint16_t id, struct node_row *out);
 

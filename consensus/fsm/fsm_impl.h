@@ -20,10 +20,16 @@ int shard_table_fsm_add(struct fsm *m, uint32_t shard, const uint8_t *cmd, size_
 /* Executes SYSTEM_QUERY_ADDED_SHARD and returns an enum fsm_status. */
 int shard_table_fsm_query(struct fsm *m, const uint8_t query[SHARD_QUERY_SIZE], struct buf *out);
 
-/* Applies SYSTEM_CMD_INHERIT. */
-void retention_fsm_inherit(struct fsm *m, const struct cmd_policies *p);
-/* Executes SYSTEM_QUERY_POLICIES. */
-void retention_fsm_query(struct fsm *m, struct buf *out);
+/* Applies a SYSTEM_CMD_RETAIN that concerns the policy, and returns an enum fsm_status. */
+int policy_apply_change(struct fsm *m, const struct cmd_retain *c);
+/* Applies SYSTEM_CMD_POLICY and returns an enum fsm_status. */
+int policy_apply_copy(struct fsm *m, const struct retention_policy *p);
+/* Applies RETAIN_ERASURE and returns an enum fsm_status. */
+int erasure_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16]);
+
+/* Numbers and stores the permanent records of the batch. Runs after its last command. */
+void permanent_save_batch(struct fsm *m);
+
 /* Returns false if `c` carries summaries that the application cannot decode. */
 bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *c);
 /* Loads the part of the retention policy that `m` caches during a batch. */

@@ -113,8 +113,8 @@ static bool operation_is_valid(const struct move_cmd *c)
 	case MOVE_OP_CANCEL:
 	case MOVE_OP_ADVANCE:
 	case MOVE_OP_TRIM_CHANGES:
-	case MOVE_OP_VERDICT:
-	case MOVE_OP_VERDICT_SENT:
+	case MOVE_OP_ERASE:
+	case MOVE_OP_ERASE_SENT:
 		return !c->data.len;
 	}
 	return false;

@@ -31,8 +31,8 @@ enum move_op {
 	MOVE_OP_PURGE,	      /* id; data is a list of row names */
 
 	/* For a former owner of a key, and then for the shard that notified it: */
-	MOVE_OP_VERDICT,      /* key, version, verdict */
-	MOVE_OP_VERDICT_SENT, /* key, version, target */
+	MOVE_OP_ERASE,	    /* key */
+	MOVE_OP_ERASE_SENT, /* key, target */
 };
 
 #define TABLE "consensus/fsm/move_cmd.tbl"

@@ -3,74 +3,25 @@
  * This code reads no segment. It trusts the leader's scan (retention.c), provided that the
  * retention policy has not changed since the scan began. */
 #include "consensus/fsm/fsm_impl.h"
-#include "consensus/fsm/restriction.h"
 #include "consensus/fsm/transfer.h"
 
-struct policy_row {
+struct progress_row {
 	uint64_t epoch;
-	uint64_t ttl_ms;	 /* 0 means TTL_MAX_S */
 	uint64_t summarized_end; /* only records before this offset can have summaries */
 	uint64_t trims;
 } PACKED;
 
-/* These policies each have their own row, which holds a u64 in milliseconds. */
-#define MINIMUM_ROW "minimum"
-#define CONSUMER_HOLD_ROW "consumer-hold"
-#define CONSUMER_HOLD_DEFAULT_MS (7 * 86400 * 1000ull)
-
-static struct policy_row *edit_policy(struct fsm *m)
+static struct progress_row *edit_progress(struct fsm *m)
 {
-	return row_put(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, sizeof(struct policy_row));
+	return row_put(m->store, SYSTEM_TABLE_RETAIN, "progress", 8, sizeof(struct progress_row));
 }
 
-static struct policy_row get_policy(struct fsm *m)
+static struct progress_row get_progress(struct fsm *m)
 {
-	const struct policy_row *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, NULL);
+	const struct progress_row *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "progress", 8,
+						 NULL);
 
-	return row ? *row : (struct policy_row){ 0 };
-}
-
-uint64_t fsm_ttl_ms(struct fsm *m)
-{
-	uint64_t ttl = get_policy(m).ttl_ms;
-
-	return ttl ? ttl : TTL_MAX_S * 1000ull;
-}
-
-static uint64_t get_duration(struct fsm *m, const char *key, uint64_t default_ms)
-{
-	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, key, (unsigned)strlen(key),
-				     NULL);
-
-	return row ? get_u64(row) : default_ms;
-}
-
-static int apply_duration(struct fsm *m, const char *key, uint64_t ms)
-{
-	put_u64(row_put(m->store, SYSTEM_TABLE_RETAIN, key, (unsigned)strlen(key), 8), ms);
-	fsm_invalidate_scans(m);
-	return FSM_OK;
-}
-
-/* An operator sets the policy in all shards, starting with shard 0. */
-static int apply_minimum(struct fsm *m, const struct cmd_retain *c)
-{
-	const struct restriction r = { .subject = "minimum retention", .all_shards = true };
-
-	if (m->shard == 0)
-		restriction_record_system(m, r,
-					  &(struct system_cmd){ SYSTEM_CMD_RETAIN, .retain = *c });
-	return apply_duration(m, MINIMUM_ROW, c->ttl_ms);
-}
-
-uint64_t fsm_minimum_retention_ms(struct fsm *m)
-{
-	return get_duration(m, MINIMUM_ROW, 0);
-}
-
-uint64_t fsm_consumer_hold_ms(struct fsm *m)
-{
-	return get_duration(m, CONSUMER_HOLD_ROW, CONSUMER_HOLD_DEFAULT_MS);
+	return row ? *row : (struct progress_row){ 0 };
 }
 
 uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms)
@@ -82,52 +33,22 @@ uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms)
 
 uint64_t fsm_retention_epoch(struct fsm *m)
 {
-	return get_policy(m).epoch;
+	return get_progress(m).epoch;
 }
 
 void fsm_invalidate_scans(struct fsm *m)
 {
-	edit_policy(m)->epoch++;
+	edit_progress(m)->epoch++;
 }
 
 uint64_t fsm_trim_count(struct fsm *m)
 {
-	return get_policy(m).trims;
-}
-
-bool fsm_has_policies(struct fsm *m)
-{
-	return get_policy(m).ttl_ms && get_duration(m, MINIMUM_ROW, UINT64_MAX) != UINT64_MAX &&
-	       get_duration(m, CONSUMER_HOLD_ROW, UINT64_MAX) != UINT64_MAX;
-}
-
-/* A policy that an operator has set in the meantime is newer than the inherited one. */
-void retention_fsm_inherit(struct fsm *m, const struct cmd_policies *p)
-{
-	if (!get_policy(m).ttl_ms)
-		edit_policy(m)->ttl_ms = p->ttl_ms;
-	apply_duration(m, MINIMUM_ROW, get_duration(m, MINIMUM_ROW, p->minimum_ms));
-	apply_duration(m, CONSUMER_HOLD_ROW,
-		       get_duration(m, CONSUMER_HOLD_ROW, p->consumer_hold_ms));
-}
-
-void retention_fsm_query(struct fsm *m, struct buf *out)
-{
-	struct system_cmd c = { .type = SYSTEM_CMD_INHERIT };
-	struct buf command = BUF_INIT;
-
-	c.policies.ttl_ms = fsm_ttl_ms(m);
-	c.policies.minimum_ms = fsm_minimum_retention_ms(m);
-	c.policies.consumer_hold_ms = fsm_consumer_hold_ms(m);
-	system_cmd_encode(&command, &c);
-	policies_result_put(out,
-			    &(struct policies_result){ fsm_has_policies(m), buf_bytes(&command) });
-	buf_release(&command);
+	return get_progress(m).trims;
 }
 
 void retention_fsm_begin_batch(struct fsm *m)
 {
-	m->summarized_end = get_policy(m).summarized_end;
+	m->summarized_end = get_progress(m).summarized_end;
 }
 
 bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *c)
@@ -150,9 +71,9 @@ static int apply_summaries(struct fsm *m, const struct cmd_retain *c)
 		return FSM_BAD_REQUEST;
 	while (cursor_left(&in))
 		m->ops->retention->save_summary(m, &in);
-	if (c->end > get_policy(m).summarized_end)
-		edit_policy(m)->summarized_end = c->end;
-	m->summarized_end = get_policy(m).summarized_end;
+	if (c->end > get_progress(m).summarized_end)
+		edit_progress(m)->summarized_end = c->end;
+	m->summarized_end = get_progress(m).summarized_end;
 	return FSM_OK;
 }
 
@@ -174,7 +95,7 @@ static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t n
 	    c->end > store_meta(m->store)->next_offset)
 		return FSM_BAD_REQUEST;
 	store_trim(m->store, c->base, c->end, c->end);
-	edit_policy(m)->trims++;
+	edit_progress(m)->trims++;
 	log_deletion(m, RECORD_TRIM, c, nonce);
 	return FSM_OK;
 }
@@ -182,13 +103,13 @@ static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t n
 /* For inboxes and their limits, this has the same effect as a trim. */
 static int apply_expire(struct fsm *m, const struct cmd_retain *c)
 {
-	if (c->epoch != get_policy(m).epoch)
+	if (c->epoch != get_progress(m).epoch)
 		return FSM_OBSOLETE;
 	if (c->base > store_inbox_start(m->store) || c->end <= store_inbox_start(m->store) ||
 	    c->end > store_meta(m->store)->next_offset)
 		return FSM_BAD_REQUEST;
 	store_set_inbox_start(m->store, c->end);
-	edit_policy(m)->trims++;
+	edit_progress(m)->trims++;
 	return FSM_OK;
 }
 
@@ -226,7 +147,7 @@ int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t
 	case RETAIN_DEAD:
 	case RETAIN_COMPACT:
 		/* The policy has changed since the scan. */
-		if (c->epoch != get_policy(m).epoch)
+		if (c->epoch != get_progress(m).epoch)
 			return FSM_OBSOLETE;
 		return c->op == RETAIN_TRIM ? apply_trim(m, c, nonce) :
 		       c->op == RETAIN_DEAD ? apply_dead(m, c, nonce) :
@@ -238,14 +159,13 @@ int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t
 		return FSM_OK;
 	case RETAIN_EXPIRE:
 		return apply_expire(m, c);
+	case RETAIN_ERASURE:
+		return erasure_apply(m, c, nonce);
+	case RETAIN_TTL:
 	case RETAIN_MINIMUM:
-		return apply_minimum(m, c);
 	case RETAIN_CONSUMER_HOLD:
-		return apply_duration(m, CONSUMER_HOLD_ROW, c->ttl_ms);
-	case RETAIN_POLICY:
-		edit_policy(m)->ttl_ms = c->ttl_ms;
-		fsm_invalidate_scans(m);
-		return FSM_OK;
+	case RETAIN_DISTRIBUTED:
+		return policy_apply_change(m, c);
 	}
 	return FSM_BAD_REQUEST;
 }

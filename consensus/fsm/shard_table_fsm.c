@@ -3,6 +3,7 @@
  *   "shards"                    the current shard count, u32; absent until a shard is added
  *   "shard-" and four digits    the SHARD_ADD command that added this shard */
 #include "consensus/fsm/fsm_impl.h"
+#include "consensus/fsm/policy.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -38,6 +39,7 @@ int shard_table_fsm_add(struct fsm *m, uint32_t shard, const uint8_t *cmd, size_
 		return FSM_EXISTS;
 	memcpy(row_put(m->store, SYSTEM_TABLE_META, key, key_len, (uint32_t)len), cmd, len);
 	put_u32(row_put(m->store, SYSTEM_TABLE_META, "shards", 6, 4), shard + 1);
+	policy_touch(m);
 	return FSM_OK;
 }
 

@@ -131,17 +131,17 @@ void fsm_resend_row(struct fsm *m, unsigned table, const void *key, unsigned key
 bool fsm_classify_moved(struct fsm *m, const struct record_summary *record, bool expired,
 			enum retain_verdict *verdict);
 
-/* Reports that the current command changed the result of fsm_move_ops.key_verdict(). The leader
- * forwards the new verdict to the shards that owned the key before. */
-void fsm_key_verdict_changed(struct fsm *m, uint64_t key);
+/* Appends a RECORD_ERASE, and starts the erasure of the key's payloads (consensus/fsm/erasure.h).
+ * The leader forwards it to the shards that owned the key before. From the current command on,
+ * fsm_move_ops.key_is_erased() must return true. */
+void fsm_erase_key(struct fsm *m, uint64_t key, const uint8_t nonce[16]);
 
 /* The application's part in a move. All callbacks are required. */
 struct fsm_move_ops {
 	/* Returns the rule of an application table, or NULL if its rows stay. */
 	const struct table_rule *(*table_rule)(const struct fsm *m, unsigned table);
-	/* Returns the verdict for the records that an owned key left in other shards: VERDICT_HELD,
-	 * VERDICT_ERASED, or otherwise VERDICT_DEAD. */
-	enum retain_verdict (*key_verdict)(struct fsm *m, uint64_t key);
+	/* Returns true if the rows of a key mark it as erased. */
+	bool (*key_is_erased)(struct fsm *m, uint64_t key);
 	/* Returns the sequence number up to which an owned key needs no records. */
 	uint64_t (*key_floor)(struct fsm *m, uint64_t key);
 	/* Runs on every replica after each change of t->phase. Must not append records. */

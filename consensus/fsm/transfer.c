@@ -5,7 +5,9 @@
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
+#include "consensus/fsm/erasure.h"
 #include "consensus/fsm/former_owner.h"
+#include "consensus/fsm/policy.h"
 #include "consensus/fsm/transfer.h"
 
 #include <stdlib.h>
@@ -283,8 +285,8 @@ static int apply_open(struct fsm *m, const struct move_cmd *c, struct move_resul
 {
 	struct cursor position;
 
-	/* An added shard would delete records under the default retention policies. */
-	if (m->shard >= m->initial_shards && !fsm_has_policies(m))
+	/* An added shard would delete records under the default retention policy. */
+	if (m->shard >= m->initial_shards && !policy_status(m).version)
 		return FSM_WRONG_STATE;
 	if (c->id > fsm_last_move(m) && c->target == m->shard && !fsm_transfer(m))
 		begin_move(m, c, TRANSFER_IMPORTING);
@@ -349,9 +351,6 @@ static int apply_advance(struct fsm *m, const struct move_cmd *c)
 	case TRANSFER_DISCARDING:
 		m->roll = true; /* see store_start_key() */
 		break;
-	case TRANSFER_NONE:
-		m->erased++; /* retention skipped the moving keys, and some may be erased */
-		break;
 	}
 	enter_phase(m, (enum transfer_phase)c->phase);
 	return FSM_OK;
@@ -393,6 +392,8 @@ static void import_record(struct fsm *m, struct record *copy, bool pending)
 	copy->time_ms = record->time_ms;
 	copy->lamport = max_u64(record->lamport, copy->first_lamport + 1);
 	*record = *copy;
+	if (!(record->flags & RECORD_REDACTED) && m->ops->move->key_is_erased(m, record->key))
+		erasure_start(m, record->key);
 	m->ops->move->record_imported(m, record, pending);
 }
 

@@ -20,12 +20,6 @@ struct shard_table {
 	uint32_t query_end; /* the shard count when the query was sent */
 	struct shard_call voters_call;
 	bool querying;
-
-	/* The copying of retention policies, one shard at a time. */
-	bool policies_due; /* a shard that this node leads may lack its policies */
-	uint32_t policy_shard;
-	struct shard_call policy_call;
-	bool copying;
 };
 
 static struct shard_table *state_of(const struct node *n)
@@ -204,53 +198,6 @@ static void query_voters(struct node *n)
 	shard_client_query(node_client(n), 0, query, sizeof query, &t->voters_call);
 }
 
-/* ---- Inheriting the retention policies --------------------------------------------------- */
-
-static void on_inherited(struct shard_call *call, int status, const struct fsm_result *r)
-{
-	(void)status; /* The next tick retries while the policies are missing. */
-	(void)r;
-	state_of(call->arg)->copying = false;
-}
-
-static void on_policies(struct shard_call *call, int status, const struct fsm_result *r)
-{
-	struct node *n = call->arg;
-	struct shard_table *t = state_of(n);
-	struct policies_result policies;
-
-	if (status || r->status || !policies_result_get(&policies, r->data, r->len) ||
-	    policies.command.data[0] != SYSTEM_CMD_INHERIT) {
-		t->copying = false;
-		return;
-	}
-	t->policy_call = (struct shard_call){ .cb = on_inherited, .arg = n };
-	shard_client_propose(node_client(n), t->policy_shard, policies.command.data,
-			     policies.command.len, &t->policy_call);
-}
-
-static void copy_policies(struct node *n)
-{
-	static const uint8_t query[] = { SYSTEM_QUERY_POLICIES };
-	struct shard_table *t = state_of(n);
-
-	for (uint32_t i = node_initial_shard_count(n); i < node_shard_count(n); i++) {
-		if (!node_leads(n, i) || fsm_has_policies(node_local_fsm(n, i)))
-			continue;
-		t->copying = true;
-		t->policy_shard = i;
-		t->policy_call = (struct shard_call){ .cb = on_policies, .arg = n };
-		shard_client_query(node_client(n), 0, query, sizeof query, &t->policy_call);
-		return;
-	}
-	t->policies_due = false;
-}
-
-static void on_leadership(void *arg, uint32_t shard, bool leading)
-{
-	state_of(arg)->policies_due |= leading && shard >= node_initial_shard_count(arg);
-}
-
 /* ---- Lifecycle --------------------------------------------------------------------------- */
 
 static void on_tick(void *arg, uint64_t now_ms)
@@ -269,8 +216,6 @@ static void on_tick(void *arg, uint64_t now_ms)
 		broadcast_count(n);
 	if (!t->querying)
 		query_voters(n);
-	if (t->policies_due && !t->copying)
-		copy_policies(n);
 }
 
 static void on_close(void *arg)
@@ -280,7 +225,6 @@ static void on_close(void *arg)
 
 static const struct subsystem_ops handlers = {
 	.tick = on_tick,
-	.leadership = on_leadership,
 	.peer_up = announce_count,
 	.worker_up = announce_count,
 	.shard_added = on_shard_added,

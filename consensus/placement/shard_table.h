@@ -2,9 +2,8 @@
  *
  * The metadata shard stores the shard count and the initial voters of each added shard. Nodes
  * announce the count to their peers and workers. A node that learns of a new shard queries the
- * metadata shard, and creates a replica if it is an initial voter. The first leader of the new
- * shard copies the retention policies of the metadata shard. An added shard owns no slots until a
- * move gives it some, and shards are never removed.
+ * metadata shard, and creates a replica if it is an initial voter. An added shard owns no slots
+ * until a move gives it some, and shards are never removed.
  *
  * The SHARD_COUNT peer message contains the count (u32, little-endian). It is sent only in a
  * cluster that has added shards. Call all functions from the node's event loop. */

@@ -1,6 +1,6 @@
 /* Carries out slot moves. The leader of the metadata shard starts queued moves at their sources,
  * and the source's leader proposes all further steps, to its own shard, the target and the metadata
- * shard. A leader also forwards its shard's retention verdicts (former_owner.c).
+ * shard. A leader also forwards its shard's erasures (former_owner.c).
  *
  * The driver keeps nothing that must survive. It derives each step from the shard's replicated
  * phase, and a new leader repeats the steps of that phase from the first. */
@@ -30,7 +30,7 @@
 #define REQUEST_TIMEOUT_MS 5000
 #define RETRY_MS 50
 #define READ_RETRY_MS 5000
-#define VERDICT_RETRY_MS 1000
+#define ERASURE_RETRY_MS 1000
 #define BURST_MS 20 /* how far the copy may be ahead of its rate limit */
 #define REPAIR_RETRY_MS 500
 #define REPORT_INTERVAL_MS 1000
@@ -59,7 +59,7 @@ struct request {
 };
 
 /* The requests of a task. Those from STEP on belong to the shard's current move. */
-enum { START, VERDICT, REPAIR, STEP, REPORT, FIRST_CHUNK, REQUESTS = FIRST_CHUNK + CHUNK_WINDOW };
+enum { START, ERASURE, REPAIR, STEP, REPORT, FIRST_CHUNK, REQUESTS = FIRST_CHUNK + CHUNK_WINDOW };
 
 /* The leader's progress in the shard's current move. */
 struct progress {
@@ -82,12 +82,12 @@ struct task {
 	struct consumer_task base;
 	struct request requests[REQUESTS];
 	struct progress move;
-	bool check_queue, check_verdicts;
+	bool check_queue, check_erasures;
 	uint64_t started_id;   /* the queued move that was last sent to its source */
 	uint64_t restarted_id; /* the last move that was started again after a recovery */
 	struct move_repair repair;
-	struct move_cmd verdict; /* being forwarded, unless its op is 0 */
-	struct verdict_scan verdicts;
+	struct move_cmd erasure; /* being forwarded, unless its op is 0 */
+	struct erasure_queue_scan erasures;
 	uint64_t read_iteration; /* the loop iteration of the latest bulk read */
 	uint64_t read_retry_ms;
 	struct cold_read cold;
@@ -587,7 +587,7 @@ static void on_restarted(struct task *t, struct request *r, const struct fsm_res
 		t->restarted_id = t->started_id;
 }
 
-/* ---- Starting moves and forwarding verdicts ---------------------------------------------- */
+/* ---- Starting moves and forwarding erasures ---------------------------------------------- */
 
 static void on_started(struct task *t, struct request *r, const struct fsm_result *result)
 {
@@ -614,35 +614,35 @@ static void start_queued_move(struct task *t)
 }
 
 /* A shard that fails is skipped until the next pass, so that it cannot block the other shards. */
-static void on_verdict_done(struct task *t, struct request *r, const struct fsm_result *result)
+static void on_erasure_done(struct task *t, struct request *r, const struct fsm_result *result)
 {
 	(void)r;
 	if (!result) {
-		shard_bitmap_set(t->verdicts.failed, (uint32_t)t->verdict.target);
-		t->verdicts.any_failed = true;
+		shard_bitmap_set(t->erasures.failed, (uint32_t)t->erasure.target);
+		t->erasures.any_failed = true;
 	}
-	t->verdict.op = result && t->verdict.op == MOVE_OP_VERDICT ? MOVE_OP_VERDICT_SENT : 0;
+	t->erasure.op = result && t->erasure.op == MOVE_OP_ERASE ? MOVE_OP_ERASE_SENT : 0;
 }
 
-static void forward_verdict(struct task *t)
+static void forward_erasure(struct task *t)
 {
-	struct move_cmd *c = &t->verdict;
+	struct move_cmd *c = &t->erasure;
 
-	if (!c->op && (!take_read_turn(t) || former_owner_next_verdict(consumer_fsm(&t->base),
-								       &t->verdicts, c, &t->error)))
+	if (!c->op && (!take_read_turn(t) || former_owner_next_erasure(consumer_fsm(&t->base),
+								       &t->erasures, c, &t->error)))
 		return;
 	if (c->op) {
-		propose(t, VERDICT, c->op == MOVE_OP_VERDICT ? c->target : t->base.shard, c,
-			on_verdict_done);
+		propose(t, ERASURE, c->op == MOVE_OP_ERASE ? c->target : t->base.shard, c,
+			on_erasure_done);
 		return;
 	}
-	if (t->verdicts.ended) {
-		t->check_verdicts = t->verdicts.found;
-		if (t->verdicts.any_failed)
-			t->requests[VERDICT].due_ms = now_ms(t) + VERDICT_RETRY_MS;
-		t->verdicts = (struct verdict_scan){ 0 };
+	if (t->erasures.ended) {
+		t->check_erasures = t->erasures.found;
+		if (t->erasures.any_failed)
+			t->requests[ERASURE].due_ms = now_ms(t) + ERASURE_RETRY_MS;
+		t->erasures = (struct erasure_queue_scan){ 0 };
 	}
-	if (t->check_verdicts)
+	if (t->check_erasures)
 		consumer_wake(t->base.consumer);
 }
 
@@ -679,7 +679,7 @@ static int load_task(struct consumer_task *base, uint32_t events, struct err *e)
 	(void)events;
 	(void)e;
 	task_of(base)->check_queue = base->shard == 0;
-	task_of(base)->check_verdicts = consumer_fsm(base)->slots != NULL;
+	task_of(base)->check_erasures = consumer_fsm(base)->slots != NULL;
 	return 0;
 }
 
@@ -691,8 +691,8 @@ static bool poll_task(struct consumer_task *base)
 	expire_requests(t);
 	if (t->check_queue && can_propose(t, START))
 		start_queued_move(t);
-	if (t->check_verdicts && can_propose(t, VERDICT))
-		forward_verdict(t);
+	if (t->check_erasures && can_propose(t, ERASURE))
+		forward_erasure(t);
 	if (repair_is_due(t) && can_propose(t, REPAIR))
 		repair_move(t);
 	if (transfer && !repair_is_due(t))
@@ -704,7 +704,7 @@ static bool is_idle(struct consumer_task *base)
 {
 	const struct task *t = task_of(base);
 
-	return !t->check_queue && !t->check_verdicts && !driven_transfer(consumer_fsm(base)) &&
+	return !t->check_queue && !t->check_erasures && !driven_transfer(consumer_fsm(base)) &&
 	       !repair_is_due(t);
 }
 

@@ -5,10 +5,13 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
+#include "base/minmax.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/client/rpc.h"
+#include "consensus/fsm/policy.h"
 #include "consensus/fsm/transfer.h"
+#include "consensus/retention/erasure_pass.h"
 #include "consensus/retention/retention.h"
 #include "consensus/retention/retention_impl.h"
 #include "consensus/shard/disk_monitor.h"
@@ -23,7 +26,8 @@
 #define RETRY_MS 1000
 #define BACKOFF_MAX 64 /* maximum scan periods between two scans of a segment */
 #define KEPT_RESCAN_MAX_MS (7 * 86400 * 1000ull)
-#define ROLL_TTL_DIVISOR 4 /* the open segment is sealed after TTL / this value */
+#define BLOCKED_PASS_PERIODS 8 /* scan periods after a pass that could not finish an erasure */
+#define ROLL_TTL_DIVISOR 4     /* the open segment is sealed after TTL / this value */
 
 /* The scan schedule of one segment. */
 struct scan_schedule {
@@ -39,7 +43,8 @@ struct retention_scan {
 	bool running;	/* the helper thread is reading a slice */
 	bool cancelled; /* the scan must end when that slice returns */
 	struct store_segment seg;
-	bool first; /* the oldest segment, which can be trimmed unless slots are being copied */
+	bool in_pass; /* the scan is the next step of the shard's erasure pass */
+	bool first;   /* the oldest segment, which can be trimmed unless slots are being copied */
 	/* The policy epoch, TTL, Raft term and clock_expiry_ms() when the scan started. */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
 	uint64_t minimum_ms; /* the minimum retention of that epoch */
@@ -58,8 +63,7 @@ struct retention_scan {
 	/* The number of dead records that are kept for readers of the log, and the Unix time
 	 * before which the minimum retention does not release all of them. */
 	uint64_t n_kept, kept_until_ms;
-	bool erased;	   /* a record with an erased key still has its payload */
-	uint64_t erasures; /* fsm.erased when RETAIN_ROLL was proposed */
+	bool erased; /* a record with an erased key still has its payload */
 	struct buf summaries;
 	/* The current proposal. */
 	uint32_t block;
@@ -138,6 +142,12 @@ static void clear_schedules(struct retention_shard *rs)
 	rs->n_schedules = 0;
 }
 
+static void drop_pass(struct retention_shard *rs)
+{
+	free(rs->pass);
+	rs->pass = NULL;
+}
+
 /* ---- Ending a scan ----------------------------------------------------------------------- */
 
 static void free_scan(struct retention_scan *scan)
@@ -193,6 +203,10 @@ static void defer_segment(struct retention_scan *scan, uint64_t now_ms)
 	rs->content += scan->content_bytes;
 	rs->live += scan->live_bytes;
 	rs->held += scan->held_bytes;
+	if (scan->in_pass && scan->complete && !scan->erased)
+		rs->pass->next = scan->seg.end;
+	else if (scan->in_pass)
+		rs->pass_ms = now_ms + retention_of(scan->node)->cfg.period_ms;
 	end_scan(scan, 0);
 }
 
@@ -214,7 +228,8 @@ static void propose(struct retention_scan *scan, enum retain_op op)
 	scan->cmd.type = SYSTEM_CMD_RETAIN;
 	r->op = op;
 	r->base = scan->seg.base;
-	r->end = scan->seg.end;
+	if (op != RETAIN_ERASURE)
+		r->end = scan->seg.end;
 	r->epoch = scan->epoch;
 	scan->call = (struct shard_call){ .cb = on_result, .arg = scan };
 	scan->proposed = true;
@@ -252,6 +267,26 @@ static void propose_bits(struct retention_scan *scan)
 	propose(scan, RETAIN_DEAD);
 	scan->block++;
 	scan->bits_done = at + count == n;
+}
+
+/* Proposes the next outcome of the erasure pass, or ends both the pass and the scan. */
+static void propose_erasure(struct retention_scan *scan, uint64_t now_ms)
+{
+	struct retention_shard *rs = shard_state(scan->shard);
+	const struct erasure *erasure = erasure_pass_next_outcome(rs->pass);
+
+	if (erasure) {
+		scan->cmd.retain = (struct cmd_retain){ .key = erasure->key,
+							.held_key = erasure->held_key,
+							.end = erasure->offset };
+		propose(scan, RETAIN_ERASURE);
+		return;
+	}
+	if (rs->pass->any_blocked)
+		rs->pass_ms = now_ms +
+			      BLOCKED_PASS_PERIODS * retention_of(scan->node)->cfg.period_ms;
+	drop_pass(rs);
+	end_scan(scan, 0);
 }
 
 /* Returns true if none of the records that were classified so far prevents a trim. */
@@ -356,12 +391,15 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 			  scan->shard->id, scan->seg.base, scan->seg.generation + 1,
 			  scan->n_newly_dead);
 		get_schedule(shard_state(scan->shard), scan->seg.base)->backoff = 0;
+		scan->erased = false;
 		defer_segment(scan, now_ms);
 		return;
 	case RETAIN_ROLL:
-		shard_state(scan->shard)->erased = scan->erasures;
 		shard_state(scan->shard)->open_ms = 0;
 		end_scan(scan, 0);
+		return;
+	case RETAIN_ERASURE:
+		propose_erasure(scan, now_ms);
 		return;
 	case RETAIN_SUMMARIES:
 		buf_consume(&scan->summaries, scan->chunk);
@@ -392,37 +430,62 @@ static bool keep_for_readers(struct retention_scan *scan, const struct record_su
 	return true;
 }
 
+/* Returns the held key that keeps the record, or 0. That is the record's own key if the application
+ * extends a hold to it. */
+static uint64_t find_hold(struct fsm *m, const struct record_summary *record)
+{
+	const struct fsm_retention_ops *ops = m->ops->retention;
+	struct bytes held = policy_held_keys(m);
+
+	if (!held.len || record_is_permanent(record->kind))
+		return 0;
+	if (held_keys_contain(held, record->key))
+		return record->key;
+	if (held_keys_contain(held, record->sender))
+		return record->sender;
+	return ops->is_held && ops->is_held(m, record) ? record->key : 0;
+}
+
+/* Returns true if the record must keep its payload. */
+static bool keeps_payload(struct retention_scan *scan, const struct record_summary *record,
+			  uint64_t held_key)
+{
+	struct fsm *m = shard_fsm(scan->shard);
+	enum retain_verdict verdict = m->ops->retention->classify(m, record, scan->expiry_ms,
+								  scan->ttl_ms);
+
+	if (verdict == VERDICT_LIVE) {
+		scan->n_live++;
+		scan->last_expiry_ms =
+			max_u64(scan->last_expiry_ms,
+				record->time_ms + fsm_record_ttl_ms(record, scan->ttl_ms));
+		return true;
+	}
+	if (held_key) {
+		scan->n_kept++;
+		return true;
+	}
+	if (verdict == VERDICT_DEAD)
+		return keep_for_readers(scan, record);
+	scan->erased |= !record->redacted;
+	keep_for_readers(scan, record); /* without its payload */
+	return false;
+}
+
 static void classify_record(struct retention_scan *scan, const struct record_summary *record)
 {
 	struct fsm *m = shard_fsm(scan->shard);
-	uint64_t i = record->offset - scan->seg.base, expires_ms;
-	enum retain_verdict v = m->ops->retention->classify(m, record, scan->expiry_ms,
-							    scan->ttl_ms);
+	uint64_t i = record->offset - scan->seg.base, held_key = find_hold(m, record);
 
 	scan->content_bytes += record->content_bytes;
-	switch (v) {
-	case VERDICT_HELD:
+	if (held_key)
 		scan->held_bytes += record->content_bytes;
-		[[fallthrough]];
-	case VERDICT_LIVE:
-		scan->n_live++;
-		scan->live_bytes += record->content_bytes;
-		expires_ms = record->time_ms + fsm_record_ttl_ms(record, scan->ttl_ms);
-		if (v == VERDICT_LIVE && expires_ms > scan->last_expiry_ms)
-			scan->last_expiry_ms = expires_ms;
-		if (record->redacted) /* a redacted record stays redacted */
-			break;
-		scan->needed_end = record->offset + 1;
-		return;
-	case VERDICT_ERASED:
-		scan->erased |= !record->redacted;
-		keep_for_readers(scan, record); /* without its payload */
-		break;
-	case VERDICT_DEAD:
-		if (!keep_for_readers(scan, record) || record->redacted)
-			break;
+	/* A redacted record stays redacted. */
+	if (keeps_payload(scan, record, held_key) && !record->redacted) {
 		scan->live_bytes += record->content_bytes;
 		scan->needed_end = record->offset + 1;
+		if (scan->in_pass && record->n)
+			erasure_pass_keep(shard_state(scan->shard)->pass, record->key, held_key);
 		return;
 	}
 	/* System records (n == 0) document deletions, so they are never redacted. */
@@ -542,7 +605,7 @@ static struct retention_scan *new_scan(struct node *n, struct shard *s,
 	return scan;
 }
 
-static void start_scan(struct node *n, struct shard *s, uint32_t i)
+static void start_scan(struct node *n, struct shard *s, uint32_t i, bool in_pass)
 {
 	struct store_segment seg;
 	struct retention_scan *scan;
@@ -553,6 +616,7 @@ static void start_scan(struct node *n, struct shard *s, uint32_t i)
 	store_segment_info(shard_store(s), i, &seg);
 	store_segment_path(shard_store(s), i, path, sizeof path);
 	scan = new_scan(n, s, &seg);
+	scan->in_pass = in_pass;
 	scan->first = i == 0 && !transfer_is_copying(shard_fsm(s));
 	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
 	rv = segment_scanner_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e);
@@ -575,15 +639,13 @@ static uint64_t roll_ms(struct node *n, struct shard *s)
 	return ms < cfg->roll_ms ? ms : cfg->roll_ms;
 }
 
-/* Proposes to seal the open segment if it is old or may hold erased content, because only
+/* Proposes to seal the open segment if it is old or the erasure pass needs it, because only
  * sealed segments can be trimmed or compacted. Returns true if it proposed. */
 static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 {
 	struct retention_shard *rs = shard_state(s);
 	uint32_t count = store_segments(shard_store(s));
-	bool erased = rs->erased != shard_fsm(s)->erased;
 	struct store_segment seg;
-	struct retention_scan *scan;
 
 	if (!count)
 		return false;
@@ -595,13 +657,28 @@ static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 		rs->open_base = seg.base;
 		rs->open_ms = now_ms;
 	}
-	if (now_ms - rs->open_ms < roll_ms(n, s) && !erased)
+	if (now_ms - rs->open_ms < roll_ms(n, s) && !(rs->pass && seg.base < rs->pass->end))
 		return false;
-	if (erased) /* any segment may be affected, so rescan all */
-		clear_schedules(rs);
-	scan = new_scan(n, s, &seg);
-	scan->erasures = shard_fsm(s)->erased;
-	propose(scan, RETAIN_ROLL);
+	propose(new_scan(n, s, &seg), RETAIN_ROLL);
+	return true;
+}
+
+/* Starts the next step of the erasure pass. Returns false if it has to wait. */
+static bool advance_pass(struct node *n, struct shard *s, uint64_t now_ms)
+{
+	const struct erasure_pass *pass = shard_state(s)->pass;
+	struct store_segment seg = { 0 };
+
+	for (uint32_t i = 0; i < store_segments(shard_store(s)); i++) {
+		store_segment_info(shard_store(s), i, &seg);
+		if (seg.end <= pass->next || seg.base >= pass->end)
+			continue;
+		if (!seg.durable || seg.target_generation > seg.generation)
+			return false;
+		start_scan(n, s, i, true);
+		return true;
+	}
+	propose_erasure(new_scan(n, s, &seg), now_ms);
 	return true;
 }
 
@@ -622,16 +699,25 @@ static bool is_scan_due(struct shard *s, const struct store_segment *seg, bool f
 static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 {
 	struct retention_shard *rs = shard_state(s);
+	struct fsm *m = shard_fsm(s);
+	uint64_t policy_version = policy_status(m).version;
+	uint64_t move = fsm_transfer(m) ? rs->move : fsm_last_move(m);
 	uint32_t i, count = store_segments(shard_store(s));
 
-	/* Schedules from an earlier term or policy are stale. */
-	if (rs->term != s->term || rs->minimum_ms != fsm_minimum_retention_ms(shard_fsm(s))) {
+	if (rs->term != s->term)
+		drop_pass(rs);
+	/* Scans skip the keys of a slot move, and its end can leave dead records in any segment. */
+	if (rs->term != s->term || rs->policy_version != policy_version || rs->move != move) {
 		clear_schedules(rs);
 		rs->term = s->term;
-		rs->minimum_ms = fsm_minimum_retention_ms(shard_fsm(s));
+		rs->policy_version = policy_version;
+		rs->move = move;
 	}
 	trim_schedules(rs, store_trim_offset(shard_store(s)));
-	if (maybe_roll(n, s, now_ms))
+	if (!rs->pass && now_ms >= rs->pass_ms)
+		rs->pass = erasure_pass_begin(m, &rs->pass_key);
+	if (maybe_roll(n, s, now_ms) ||
+	    (rs->pass && now_ms >= rs->pass_ms && advance_pass(n, s, now_ms)))
 		return true;
 	for (i = 0; i < count; i++) {
 		struct store_segment seg;
@@ -643,7 +729,7 @@ static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 			continue;
 		if (i == 0 || starts_inboxes(s, &seg))
 			rs->content = rs->live = rs->held = 0;
-		start_scan(n, s, i);
+		start_scan(n, s, i, false);
 		return true;
 	}
 	rs->next_ms = now_ms + retention_of(n)->cfg.period_ms;
@@ -713,6 +799,7 @@ static void on_replica_closing(void *arg, uint32_t shard)
 		end_scan(rn->scan, RETRY_MS);
 	compaction_task_cancel(s);
 	clear_schedules(shard_state(s));
+	drop_pass(shard_state(s));
 }
 
 void retention_close(struct node *n)
@@ -726,8 +813,10 @@ void retention_close(struct node *n)
 		end_scan(retention_of(n)->scan, 0);
 	}
 	compaction_task_close(n);
-	for (i = 0; i < node_shard_count(n); i++)
+	for (i = 0; i < node_shard_count(n); i++) {
 		clear_schedules(shard_state(node_shard(n, i)));
+		drop_pass(shard_state(node_shard(n, i)));
+	}
 }
 
 void node_retention_info(struct node *n, uint32_t shard, struct node_retention_info *out)

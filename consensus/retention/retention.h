@@ -6,9 +6,11 @@
  * RETAIN_ROLL to seal an old open segment. A scan has no durable state and can be abandoned at
  * any time.
  *
- * Dead records are kept for readers of the log if they are younger than the minimum retention, or
- * if a consumer has yet to read them. A segment with such records gets RETAIN_EXPIRE at the time
- * when it would otherwise be trimmed.
+ * Dead records are kept for readers of the log if they are under a hold or younger than the minimum
+ * retention, or if a consumer has yet to read them. A segment with such records gets RETAIN_EXPIRE at
+ * the time when it would otherwise be trimmed.
+ *
+ * An erasure makes the leader scan all segments at once (erasure_pass.h).
  *
  * Every replica compacts the segments that RETAIN_COMPACT names, one at a time per node.
  *
@@ -39,13 +41,13 @@ struct node_retention_info {
 	bool enabled, leader;
 	uint64_t trimmed;		   /* offset of the first retained record */
 	uint64_t records, segments, bytes; /* currently retained */
-	/* Bytes of record content that the latest segment scans found: all, still needed, and kept
-	 * regardless of their TTL. All are 0 on followers. */
+	/* Bytes of record content that the latest segment scans found: all, still needed, and under
+	 * a hold. All are 0 on followers. */
 	uint64_t content, live, held;
 	uint64_t pending_delete;     /* files that await deletion */
 	uint64_t pending_compaction; /* segments that await compaction */
 	uint64_t freed;		     /* bytes freed since the replica was opened */
-	uint64_t ttl_ms, minimum_ms, consumer_hold_ms; /* the policy (fsm/fsm.h) */
+	uint64_t ttl_ms, minimum_ms, consumer_hold_ms; /* the policy (fsm/policy.h) */
 };
 void node_retention_info(struct node *n, uint32_t shard, struct node_retention_info *out);
 

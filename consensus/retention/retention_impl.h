@@ -7,6 +7,7 @@
 
 struct retention_scan;
 struct compaction_task;
+struct erasure_pass;
 struct scan_schedule;
 
 /* The leader's scan state for one shard. */
@@ -17,9 +18,12 @@ struct retention_shard {
 	uint64_t open_base, open_ms; /* the open segment, and when it was first seen */
 	/* The base offset of a segment, and the number of records in it that document a trim. */
 	uint64_t trim_records_base, n_trim_records;
-	uint64_t erased;     /* fsm.erased when the open segment was last sealed */
-	uint64_t term;	     /* the term in which this state was collected */
-	uint64_t minimum_ms; /* the minimum retention at that time */
+	/* The term, the version of the policy and the latest finished slot move for which the
+	 * schedules are valid. */
+	uint64_t term, policy_version, move;
+	struct erasure_pass *pass; /* NULL if there is none */
+	uint64_t pass_ms;	   /* earliest time of its next step */
+	uint64_t pass_key;	   /* see erasure_pass_begin() */
 	/* Content bytes found by the latest scans: total, live, and under an audit hold. */
 	uint64_t content, live, held;
 };

@@ -131,9 +131,6 @@ void admin_fail_status(struct admin_req *r, int status)
 	case ST_DEVICE_REMOVED:
 		error = "not-found";
 		break;
-	case ST_HELD:
-		error = "held";
-		break;
 	case ST_TOO_MANY_DEVICES:
 		error = "too-many-devices";
 		break;

@@ -574,7 +574,7 @@ routes:
   DELETE /v1/accounts/me:
     summary: Erase the account permanently
     status: 204
-    errors: [forbidden, held]
+    errors: [forbidden]
 
   OPTIONS /v1/media:
     summary: Get the server's tus capabilities

@@ -67,6 +67,14 @@ const struct pending_delete *pending_deletes_list(const struct store *s)
 	return s->deletes->list;
 }
 
+bool pending_deletes_before(const struct store *s, uint64_t end)
+{
+	for (uint32_t i = 0; i < s->deletes->n; i++)
+		if (s->deletes->list[i].base < end)
+			return true;
+	return false;
+}
+
 uint32_t store_pending_deletes(const struct store *s)
 {
 	return s->deletes->holds ? 0 : s->deletes->n;

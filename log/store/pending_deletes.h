@@ -28,4 +28,7 @@ const struct pending_delete *pending_deletes_list(const struct store *s);
 void pending_deletes_complete(struct store *s, const struct pending_delete *done, uint32_t n,
 			      uint32_t n_failed);
 
+/* Returns true if a file with records before the offset `end` has yet to be deleted. */
+bool pending_deletes_before(const struct store *s, uint64_t end);
+
 #endif

@@ -270,6 +270,38 @@ bool store_compaction_skip(struct store *s, const struct compaction *c)
 	return seg != NULL;
 }
 
+struct deletion_check {
+	struct store *s;
+	uint64_t end;
+	bool done;
+};
+
+/* A request that matches no segment, because the nodes' segment sizes differ, is never done. */
+static bool check_compacted(void *arg, const void *key, unsigned klen, const void *val,
+			    uint32_t len)
+{
+	struct deletion_check *c = arg;
+	const struct segment *seg;
+
+	if (klen != 8 || len != TARGET_ROW_SIZE)
+		return true;
+	if (get_be64(key) >= c->end)
+		return false;
+	seg = segment_by_base(c->s, get_be64(key));
+	c->done = seg && seg->generation >= get_u32(val);
+	return c->done;
+}
+
+bool store_deletions_done(struct store *s, uint64_t end)
+{
+	struct deletion_check c = { s, end, .done = true };
+
+	if (s->n_segs && s->segs[0].base < s->trim && s->segs[0].base < end)
+		return false;
+	return !pending_deletes_before(s, end) &&
+	       !row_walk(s, T_STORE_COMPACTION, check_compacted, &c, NULL) && c.done;
+}
+
 /* ---- Listing segments -------------------------------------------------------------------- */
 
 uint32_t store_segments(const struct store *s)

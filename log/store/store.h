@@ -96,6 +96,9 @@ void store_report_missing_row(struct store *s, unsigned table);
  * before_ms. Call it only when applying an entry. */
 void store_prune_leaves(struct store *s, uint64_t before_ms);
 
+/* Exempts a record's leaf hash from that. Call it only when applying an entry. */
+void store_keep_leaf(struct store *s, uint64_t offset);
+
 /* Returns a reader of the stored hashes, for tree_read(). */
 struct tree_reader store_tree_reader(struct store *s);
 
@@ -153,6 +156,10 @@ uint32_t store_pending_deletes(const struct store *s);
 
 /* Returns the number of segment files that the last checkpoint failed to delete. */
 uint32_t store_failed_deletes(const struct store *s);
+
+/* Returns true if the files have no record before `end` that a trim or a requested compaction has
+ * deleted, and the obsolete files are gone too. */
+bool store_deletions_done(struct store *s, uint64_t end);
 
 /* Acquires or releases a counted hold that prevents file deletion, for example while a snapshot
  * is sent. */

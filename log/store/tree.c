@@ -9,6 +9,7 @@
 #define KEY_LEN 9
 #define ROW_TIME (TREE_ROW_HASHES * SHA256_LEN) /* Position of the time in a row of hashes. */
 #define ROW_LEN (ROW_TIME + 8)
+#define KEPT_MARK 255	    /* In place of the level. */
 #define PRUNE_ROWS_MAX 1024 /* Per call, to bound the time for which it blocks. */
 
 static void row_key(uint8_t key[KEY_LEN], unsigned level, uint64_t i)
@@ -46,6 +47,22 @@ void tree_append(struct store *s, const uint8_t *leaves, unsigned n)
 	frontier_extend(&s->tree, leaves, n, on_subtree, s);
 }
 
+void store_keep_leaf(struct store *s, uint64_t offset)
+{
+	uint8_t key[KEY_LEN];
+
+	row_key(key, KEPT_MARK, offset);
+	row_put(s, T_STORE_TREE, key, KEY_LEN, 1);
+}
+
+static bool is_kept(struct store *s, uint64_t offset)
+{
+	uint8_t key[KEY_LEN];
+
+	row_key(key, KEPT_MARK, offset);
+	return row_get(s, T_STORE_TREE, key, KEY_LEN, NULL);
+}
+
 void store_prune_leaves(struct store *s, uint64_t before_ms)
 {
 	uint8_t key[KEY_LEN], *row = row_get(s, T_STORE_TREE, "pruned", 6, NULL);
@@ -56,7 +73,8 @@ void store_prune_leaves(struct store *s, uint64_t before_ms)
 		row = row_get(s, T_STORE_TREE, key, KEY_LEN, NULL);
 		if (row && get_u64(row + ROW_TIME) >= before_ms)
 			break;
-		row_del(s, T_STORE_TREE, key, KEY_LEN);
+		if (!is_kept(s, next))
+			row_del(s, T_STORE_TREE, key, KEY_LEN);
 		next += TREE_ROW_HASHES;
 	}
 	if (next != first)

@@ -6,6 +6,7 @@
  *   key                  value
  *   level u8, index u64  up to TREE_ROW_HASHES hashes of the subtrees of 2^level leaves, from
  *                        number index * TREE_ROW_HASHES, then the Unix time in ms of the last (u64)
+ *   255, index u64       a zero byte; the row of leaf hashes with this index is never deleted
  *   "pruned"             the offset before which leaf hashes have been deleted (u64)
  *
  * `level` is a multiple of TREE_ROW_HEIGHT; the levels in between are computed. Unused slots

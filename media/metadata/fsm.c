@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/codec/big_endian.h"
 #include "base/cluster/slot.h"
+#include "consensus/fsm/policy.h"
 #include "media/metadata/command.h"
 #include "media/metadata/fsm.h"
 #include "services/account/account_fsm.h"
@@ -271,7 +272,7 @@ static bool sweep_object(struct fsm *m, const uint8_t *id)
 	flags = account_flags(m, account);
 	if (due > m->expiry_ms && !(flags & ACCOUNT_ERASED))
 		return false;
-	if (flags & ACCOUNT_HELD) {
+	if (policy_holds(m, account)) {
 		update_expiry(m, id, m->time_ms + HOLD_RECHECK_MS);
 		return false;
 	}
@@ -358,6 +359,7 @@ struct listing {
 	struct buf *out;
 	const uint8_t *after;	/* the exclusive start key */
 	uint64_t now_ms, owner; /* the walk stops after this expiry time, or this owner */
+	struct bytes held;	/* the held accounts, whose erasure markers wait */
 	uint64_t erased;	/* the owner of an erasure marker, if one was found */
 	unsigned n;
 };
@@ -383,6 +385,8 @@ static bool on_expiry_row(void *arg, const void *key, unsigned klen, const void 
 		return false;
 	if (!fsm_key_readable(l->fsm, get_u64(val)))
 		return true;
+	if (klen == 16 && held_keys_contain(l->held, get_u64(val)))
+		return true;
 	if (klen == 16) {
 		l->erased = get_be64((const uint8_t *)key + 8);
 		return false;
@@ -406,12 +410,15 @@ static bool on_owner_row(void *arg, const void *key, unsigned klen, const void *
 OP_HANDLER(media_get_expired)
 {
 	struct listing l = { .fsm = m, .out = &ctx->scratch, .now_ms = req->now_ms };
+	struct buf held = BUF_INIT;
 	uint64_t from;
 	int rv;
 
 	if (!get_usage_row(m, 0)) /* the shard has no objects */
 		return ST_OK;
+	l.held = policy_copy_held_keys(m, &held);
 	rv = row_walk(m->store, T_MEDIA_BY_EXPIRY, on_expiry_row, &l, ctx->err);
+	buf_release(&held);
 	if (!rv && l.erased && l.n < MEDIA_IDS_MAX) {
 		l.owner = l.erased;
 		from = __builtin_bswap64(l.owner);

@@ -11,6 +11,7 @@
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "base/proto/devlist.h"
+#include "consensus/fsm/erasure.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"
 #include "services/account/removal.h"
@@ -337,6 +338,14 @@ OP_HANDLER(inbox_acknowledge)
 	return ST_OK;
 }
 
+static bool has_records(struct fsm *m, uint64_t account)
+{
+	for (unsigned i = 0; i < m->n_recs; i++)
+		if (m->recs[i].key == account)
+			return true;
+	return !store_key_is_empty(m->store, account);
+}
+
 /* The trim count in `flags` is the source's. Storing one that has passed makes the next
  * account_skip_trimmed() check the inbox. */
 static void import_account(struct fsm *m, const struct moved_row *moved)
@@ -349,6 +358,9 @@ static void import_account(struct fsm *m, const struct moved_row *moved)
 	row = row_put(m->store, T_ACCOUNT, moved->key, moved->key_len, moved->len);
 	memcpy(row, moved->value, moved->len);
 	row->flags = (row->flags & ((1u << ACCOUNT_TRIMS_SHIFT) - 1)) | trims;
+	/* The account was erased after its records had been copied. */
+	if (row->flags & ACCOUNT_ERASED && has_records(m, get_be64(moved->key)))
+		erasure_start(m, get_be64(moved->key));
 }
 
 const struct table_rule account_table_rule = {

@@ -25,7 +25,6 @@ struct account_row {
 	uint32_t devices[DEVICES_MAX]; /* device numbers; 0 is a free slot */
 	struct rank latest_rank;       /* the highest so far; it never falls */
 } PACKED;
-#define ACCOUNT_HELD 1u		   /* an audit hold prevents deletion */
 #define ACCOUNT_ERASED 2u	   /* permanently erased */
 #define ACCOUNT_HAS_DEVICE_LIST 4u /* has a signed device list */
 #define ACCOUNT_HAS_CONTACTS 8u	   /* has a row in T_CONTACTS */
@@ -103,7 +102,7 @@ int account_remove_device(struct fsm *m, uint64_t account, uint32_t device);
 /* Likewise, but leaves it to the caller to notify the account's groups. */
 int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device);
 
-/* Erases an account permanently. Returns ST_OK, ST_NOT_FOUND, ST_HELD, or ST_EXISTS if it is
+/* Erases an account permanently. Returns ST_OK, ST_NOT_FOUND, or ST_EXISTS if it is
  * already erased. */
 int account_erase_now(struct fsm *m, uint64_t account, const uint8_t nonce[16]);
 

@@ -1,26 +1,9 @@
-/* Applies audit holds and the erasure of accounts.
- *
- * An audit hold is a flag that an operator sets on an account. While it is set, the account's
- * records are kept even after their TTL, and the account cannot be erased. */
+/* Applies the erasure of an account. */
 #include "services/account/account_fsm.h"
 #include "services/account/fanout_queue.h"
 #include "services/account/quota_fsm.h"
 #include "services/account/removal.h"
 #include "services/events.h"
-
-OP_HANDLER(account_hold)
-{
-	if (req->create)
-		account_create(m, req->account);
-	if (!account_exists(m, req->account))
-		return ST_NOT_FOUND;
-	account_set_flag(m, req->account, ACCOUNT_HELD, req->held);
-	removal_append_hold(m, req->account, req->held);
-	/* A scan that began before this change may have classified held records as dead. */
-	fsm_invalidate_scans(m);
-	fsm_key_verdict_changed(m, req->account);
-	return ST_OK;
-}
 
 /* Erases an account permanently: removes its devices, deletes its data in all services and notifies
  * its groups. The account row remains, marked ACCOUNT_ERASED, so that compaction deletes the
@@ -35,8 +18,6 @@ int account_erase_now(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 		return ST_NOT_FOUND;
 	if (row->flags & ACCOUNT_ERASED)
 		return ST_EXISTS;
-	if (row->flags & ACCOUNT_HELD)
-		return ST_HELD;
 	for (i = 0; i < DEVICES_MAX; i++) {
 		devices[i] = row->devices[i];
 		row->devices[i] = 0;
@@ -60,9 +41,7 @@ int account_erase_now(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 	quota_erase_account(m, account);
 	removal_append(m, (struct removal_repeat_request){ .account = account });
 	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
-	m->erased++;
-	fsm_key_verdict_changed(m, account);
-	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;
+	fsm_erase_key(m, account, nonce);
 	chat_notify_groups(m, account, 0); /* device list epoch 0 announces an erasure */
 	return ST_OK;
 }

@@ -16,7 +16,8 @@ static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 	if (reader && account_inactive_status(m, account, reader) == ST_DEVICE_LOST)
 		return ST_DEVICE_LOST;
 	row = account_get_row(m, account);
-	if (!row || (row->flags & ACCOUNT_ERASED && !reader))
+	r->erased = row && row->flags & ACCOUNT_ERASED;
+	if (!row || (r->erased && !reader))
 		return ST_NOT_FOUND;
 	r->inbox_oldest = 1;
 	r->n_devices = row->n_devices;

@@ -6,31 +6,17 @@
 
 #include <stdio.h>
 
-static void record(struct fsm *m, const char *subject, struct op_call call)
+void removal_append(struct fsm *m, struct removal_repeat_request removal)
 {
+	struct restriction r = { .key = removal.account, .subject = "erasure" };
 	struct buf command = BUF_INIT;
-	struct restriction r = { .key = operation_cmd(call, &command).account };
 
-	snprintf(r.subject, sizeof r.subject, "%s", subject);
+	if (removal.device)
+		snprintf(r.subject, sizeof r.subject, "removal of device %u", removal.device);
+	operation_cmd(removal_repeat(&removal, NULL), &command);
 	r.command = buf_bytes(&command);
 	restriction_record(m, r);
 	buf_release(&command);
-}
-
-void removal_append(struct fsm *m, struct removal_repeat_request removal)
-{
-	char subject[32] = "erasure";
-
-	if (removal.device)
-		snprintf(subject, sizeof subject, "removal of device %u", removal.device);
-	record(m, subject, removal_repeat(&removal, NULL));
-}
-
-void removal_append_hold(struct fsm *m, uint64_t account, bool held)
-{
-	struct account_hold_request request = { account, held, .create = held };
-
-	record(m, "hold", account_hold(&request, NULL));
 }
 
 OP_HANDLER(restriction_list)
@@ -92,11 +78,8 @@ OP_HANDLER(removal_repeat)
 	if (is_in_effect(m, req))
 		return ST_EXISTS;
 	account_create(m, req->account); /* in case it is newer than the backup */
-	if (!req->device) {
-		/* The erasure proves that any hold was released. */
-		account_set_flag(m, req->account, ACCOUNT_HELD, false);
+	if (!req->device)
 		return account_erase_now(m, req->account, ctx->nonce);
-	}
 	if (account_remove_device(m, req->account, req->device) == ST_NOT_FOUND ||
 	    epoch != req->epoch)
 		add_removed_device(m, req);

@@ -1,5 +1,5 @@
-/* Lists device removals, erasures and audit holds as restrictions (consensus/fsm/restriction.h), so
- * that the restore of an older backup repeats them. The functions invalidate row pointers. */
+/* Lists device removals and erasures as restrictions (consensus/fsm/restriction.h), so
+ * that the restore of an older backup repeats them. The function invalidates row pointers. */
 #ifndef QUIPU_SERVICES_ACCOUNT_REMOVAL_H
 #define QUIPU_SERVICES_ACCOUNT_REMOVAL_H
 
@@ -7,7 +7,5 @@
 #include "services/service.h"
 
 void removal_append(struct fsm *m, struct removal_repeat_request removal);
-
-void removal_append_hold(struct fsm *m, uint64_t account, bool held);
 
 #endif

@@ -46,6 +46,20 @@ void audit_page_put(struct buf *out, const struct audit_page *page)
 	buf_put(out, page->proof, page->n_proof * sizeof *page->proof);
 }
 
+void audit_page_put_record(struct buf *out, uint64_t offset, struct bytes record, uint64_t size,
+			   struct tree_reader *tree)
+{
+	tlog_hash proof[TLOG_RANGE_PROOF_MAX];
+	struct audit_page page = { .first = offset,
+				   .size = size,
+				   .count = 1,
+				   .proof = proof,
+				   .records = cursor_of(record.data, record.len) };
+
+	page.n_proof = tlog_prove_range(offset, offset + 1, size, tree_read, tree, proof);
+	audit_page_put(out, &page);
+}
+
 int audit_page_get(struct audit_page *page, const void *p, size_t n, struct err *e)
 {
 	struct cursor in = cursor_of(p, n);

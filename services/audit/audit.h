@@ -5,8 +5,10 @@
 #ifndef QUIPU_SERVICES_AUDIT_AUDIT_H
 #define QUIPU_SERVICES_AUDIT_AUDIT_H
 
+#include "base/cluster/limits.h"
 #include "base/crypto/note.h"
 #include "base/crypto/tlog.h"
+#include "log/store/tree.h"
 #include "services/operation.h"
 
 #define AUDIT_PAGE_BYTES_MAX (256u << 10) /* A page ends with the record that reaches this. */
@@ -49,6 +51,9 @@ struct audit_page {
 /* Append a page, or write only its header. */
 void audit_page_put_header(uint8_t out[AUDIT_PAGE_HEADER], const struct audit_page *page);
 void audit_page_put(struct buf *out, const struct audit_page *page);
+/* Appends a page with one encoded record, and its proof for the tree of `size` records. */
+void audit_page_put_record(struct buf *out, uint64_t offset, struct bytes record, uint64_t size,
+			   struct tree_reader *tree);
 /* Decodes a page, which then points into the input. Returns 0 or ERR_FORMAT. */
 int audit_page_get(struct audit_page *page, const void *p, size_t n, struct err *e);
 /* Returns 1 with the next record in *r, 0 at the end, or ERR_FORMAT. The record points into the

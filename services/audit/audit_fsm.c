@@ -4,6 +4,7 @@
 #include "services/audit/audit_fsm.h"
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
+#include "consensus/fsm/permanent.h"
 #include "services/audit/audit.h"
 #include "services/events.h"
 #include "services/service.h"
@@ -11,6 +12,8 @@
 #include <string.h>
 
 #define SIGNERS_KEY_LEN 9
+#define ATTESTED_KEY_LEN 5
+#define PERMANENT_PAGES_MAX 128
 
 /* ---- Rows -------------------------------------------------------------------------------- */
 
@@ -74,6 +77,21 @@ bool audit_get_signers(struct fsm *m, struct msglog_signers *set)
 		return true;
 	memset(set, 0, sizeof *set);
 	return false;
+}
+
+static const uint8_t *attested_key(uint8_t key[ATTESTED_KEY_LEN], uint32_t node)
+{
+	key[0] = 'a';
+	put_be32(key + 1, node);
+	return key;
+}
+
+bool audit_is_attested(struct fsm *m, uint32_t node, uint64_t size, uint64_t signers_version)
+{
+	uint8_t key[ATTESTED_KEY_LEN];
+	struct cursor row = get_row(m, attested_key(key, node), sizeof key);
+
+	return cursor_u64(&row) >= size && cursor_u64(&row) >= signers_version;
 }
 
 static uint64_t log_size(struct fsm *m)
@@ -174,6 +192,26 @@ OP_HANDLER(audit_store_witnessed)
 	return ST_OK;
 }
 
+OP_HANDLER(audit_attest)
+{
+	uint8_t key[ATTESTED_KEY_LEN], *row;
+	struct msglog_attestation a;
+	struct record *record;
+
+	if (msglog_attestation_parse(&a, req->attestation.data, req->attestation.len, NULL) ||
+	    a.note.size > log_size(m) || a.signers_version > audit_get_state(m).signers_version)
+		return ST_BAD_REQUEST;
+	if (audit_is_attested(m, req->node, a.note.size, a.signers_version))
+		return ST_EXISTS;
+	row = row_put(m->store, T_CHECKPOINT, attested_key(key, req->node), sizeof key, 16);
+	put_u64(row, a.note.size);
+	put_u64(row + 8, a.signers_version);
+	record = fsm_add_record(m, RECORD_ATTESTATION, ctx->nonce);
+	record->payload = req->attestation.data;
+	record->payload_len = (uint32_t)req->attestation.len;
+	return ST_OK;
+}
+
 OP_HANDLER(audit_raise_clock)
 {
 	store_raise_clock(m->store, req->lamport);
@@ -262,6 +300,50 @@ OP_HANDLER(audit_read_records)
 	audit_page_put_header(out->data, &page);
 	buf_put(out, proof, page.n_proof * sizeof *proof);
 	return finish_read(&tree, ctx, &res->page);
+}
+
+/* The records that a walk has found: offset u64, record with a varint length. */
+struct permanent_walk {
+	uint64_t end;
+	struct buf found;
+	unsigned n;
+};
+
+static bool collect_permanent(void *arg, uint64_t offset, struct bytes record)
+{
+	struct permanent_walk *w = arg;
+
+	if (offset >= w->end)
+		return false;
+	buf_u64(&w->found, offset);
+	buf_lv(&w->found, record.data, record.len);
+	return ++w->n < PERMANENT_PAGES_MAX && w->found.len < AUDIT_PAGE_BYTES_MAX / 2;
+}
+
+OP_HANDLER(audit_read_permanent)
+{
+	struct tree_reader tree = store_tree_reader(m->store);
+	struct permanent_walk walk = { .end = req->size };
+	struct buf page = BUF_INIT;
+	struct cursor in;
+	int rv;
+
+	res->log = log_bounds(m);
+	if (req->size > log_size(m))
+		return ST_NOT_FOUND;
+	rv = permanent_read(m, req->from, collect_permanent, &walk, ctx->err);
+	for (in = cursor_of(walk.found.data, walk.found.len); cursor_left(&in);) {
+		uint64_t offset = cursor_u64(&in);
+		size_t len;
+		const uint8_t *record = cursor_lv(&in, SIZE_MAX, &len);
+
+		buf_clear(&page);
+		audit_page_put_record(&page, offset, bytes_of(record, len), req->size, &tree);
+		buf_lv(&ctx->scratch, page.data, page.len);
+	}
+	buf_release(&page);
+	buf_release(&walk.found);
+	return rv ? rv : finish_read(&tree, ctx, &res->pages);
 }
 
 OP_HANDLER(audit_read_hashes)

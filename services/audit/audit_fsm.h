@@ -29,4 +29,7 @@ bool audit_get_signers(struct fsm *m, struct msglog_signers *set);
  * shorter or the hashes are not stored. */
 bool audit_compute_root(struct fsm *m, uint64_t size, tlog_hash root);
 
+/* Returns true if the log has such an attestation of the node, or a later one. */
+bool audit_is_attested(struct fsm *m, uint32_t node, uint64_t size, uint64_t signers_version);
+
 #endif

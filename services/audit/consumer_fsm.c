@@ -11,6 +11,7 @@
 #include "services/audit/consumer_fsm.h"
 #include "base/crypto/hash.h"
 #include "base/minmax.h"
+#include "consensus/fsm/policy.h"
 #include "services/events.h"
 
 #include <string.h>

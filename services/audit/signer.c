@@ -8,6 +8,7 @@
 #include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
+#include "services/audit/attester.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
 #include "services/audit/shard_pins.h"
@@ -81,6 +82,7 @@ struct audit_signer {
 	struct node *node;
 	struct audit_signer_config cfg;
 	struct shard_pins pins;
+	struct attester attester;
 	/* Connected peers, nodes whose keys are known, and peers that have
 	 * been sent this node's keys. */
 	struct node_set connected, known, informed;
@@ -630,6 +632,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	if (!is_enabled(s))
 		return;
 	shard_pins_tick(&s->pins, now_ms);
+	attester_tick(&s->attester, &s->cfg.key);
 	/* A peer drops messages until it knows this node's epoch, so ask until it replies. */
 	FOREACH_NODE(peer, &s->connected)
 		if (!node_set_has(&s->known, peer) || !node_set_has(&s->informed, peer))
@@ -776,6 +779,7 @@ struct audit_signer *audit_signer_start(struct node *node, const struct audit_si
 
 	s->node = node;
 	s->pins = (struct shard_pins){ .node = node, .is_genuine = is_genuine_set };
+	s->attester.node = node;
 	audit_signer_configure(s, cfg);
 	node_register(node, &handlers, s);
 	node_register_message(node, MSG_SIGNER_KEYS, on_keys, s);

@@ -9,6 +9,7 @@
 #include "services/chat/group_members.h"
 #include "base/assert.h"
 #include "base/proto/message_class.h"
+#include "consensus/fsm/policy.h"
 #include "services/chat/fanin.h"
 #include "services/chat/group.h"
 #include "services/chat/group_fsm.h"
@@ -55,6 +56,19 @@ unsigned group_member_role(struct fsm *m, uint64_t group, uint64_t account)
 		if (!row[i].until)
 			return (unsigned)(row[i].since & 0xff);
 	return 0;
+}
+
+bool group_has_held_member(struct fsm *m, uint64_t group)
+{
+	struct buf copy = BUF_INIT;
+	struct bytes held = policy_copy_held_keys(m, &copy);
+	uint32_t n_entries, i = 0;
+	const struct member_entry *row = members_row(m, group, &n_entries);
+
+	while (i < n_entries && !held_keys_contain(held, row[i].account))
+		i++;
+	buf_release(&copy);
+	return i < n_entries;
 }
 
 /* Estimates the total size of the members' copies of one record. */

@@ -16,6 +16,9 @@ unsigned group_member_role(struct fsm *m, uint64_t group, uint64_t account);
  * that has ended may have been forgotten. */
 bool group_member_received(struct fsm *m, uint64_t account, const struct record *rec);
 
+/* Returns true if a current member is under a hold. */
+bool group_has_held_member(struct fsm *m, uint64_t group);
+
 /* Makes the members of `state` effective from the group's n-th record, which is at `offset`. It is
  * the last record that departing members receive, so their entries stay until fan-out has passed
  * it. Returns false, and changes nothing, if there are too many such entries. */

@@ -20,6 +20,8 @@
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/dedupe.h"
 #include "services/chat/fanout.h"
+#include "services/chat/group.h"
+#include "services/chat/group_members.h"
 #include "services/events.h"
 
 /* Appends the acknowledgement of the record's send to `out` if the send can still be retried. A
@@ -103,18 +105,23 @@ enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summ
 	row = account_get_row(m, record->key);
 	if (!row) {
 		/* A key without an account row is normally a group, whose records live until they
-		 * expire. It could also be an account whose row was lost to corruption, along with
-		 * any audit hold. To detect that, look up device 1, the first device of any
+		 * expire. It could also be an account whose row was lost to corruption.
+		 * To detect that, look up device 1, the first device of any
 		 * account. If it exists, the lookup marks the store as corrupt, store_check()
 		 * fails, and the record is kept. */
 		account_get_device_row(m, record->key, 1);
 		return expired && !store_check(m->store, NULL) ? VERDICT_DEAD : VERDICT_LIVE;
 	}
-	if (row->flags & ACCOUNT_HELD)
-		return VERDICT_HELD;
 	if (row->flags & ACCOUNT_ERASED)
 		return VERDICT_ERASED;
 	return expired || record->n <= row->floor ? VERDICT_DEAD : VERDICT_LIVE;
+}
+
+/* A member with a full mailbox receives only a pointer, so the group's record is the only one that
+ * shows what the member has received. */
+static bool is_held(struct fsm *m, const struct record_summary *record)
+{
+	return chat_is_group(record->key) && group_has_held_member(m, record->key);
 }
 
 /* Records that still await fan-out must stay in the log. */
@@ -130,6 +137,7 @@ static bool may_trim(struct fsm *m, uint64_t trim_end)
 const struct fsm_retention_ops chat_retention = {
 	.classify = chat_classify_record,
 	.is_unread = consumer_fsm_holds,
+	.is_held = is_held,
 	.may_trim = may_trim,
 	.summarize = summarize_record,
 	.skip_summary = skip_summary,

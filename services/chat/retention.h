@@ -7,7 +7,7 @@
 extern const struct fsm_retention_ops chat_retention;
 
 /* Implements fsm_retention_ops.classify. A record is dead once it has expired or all devices
- * have acknowledged it, unless it awaits fan-out or its account is on audit hold. */
+ * have acknowledged it, unless it awaits fan-out. */
 enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summary *f,
 					 uint64_t now_ms, uint64_t ttl_ms);
 

@@ -32,14 +32,11 @@ static const struct table_rule *find_table_rule(const struct fsm *m, unsigned ta
 	return NULL; /* the table's service is not in use */
 }
 
-static enum retain_verdict key_verdict(struct fsm *m, uint64_t key)
+static bool key_is_erased(struct fsm *m, uint64_t key)
 {
 	const struct account_row *row = account_get_row(m, key);
-	uint32_t flags = row ? row->flags : 0;
 
-	if (flags & ACCOUNT_HELD)
-		return VERDICT_HELD;
-	return flags & ACCOUNT_ERASED ? VERDICT_ERASED : VERDICT_DEAD;
+	return row && row->flags & ACCOUNT_ERASED;
 }
 
 static uint64_t key_floor(struct fsm *m, uint64_t key)
@@ -89,7 +86,7 @@ static bool drained(struct fsm *m)
 
 const struct fsm_move_ops services_move_ops = {
 	.table_rule = find_table_rule,
-	.key_verdict = key_verdict,
+	.key_is_erased = key_is_erased,
 	.key_floor = key_floor,
 	.slots_changed = slots_changed,
 	.record_imported = record_imported,

@@ -16,7 +16,8 @@ from support.testenv import ROOT
 ADMIN_COMMANDS = {
     "account": {"account": "id"},
     "account-add": {"id?": "id"},
-    "account-hold": {"account": "id", "on": "bool"},
+    "account-hold": {"account": "id", "on": "bool", "name?": "text", "reason?": "text"},
+    "account-holds": {"first?": "id"},
     "account-protect": {"account": "id", "device": "u32"},
     "token": {"account": "id", "device": "u32", "ttl?": "u32", "epoch?": "u32"},
     "certs": {"host?": "text"},

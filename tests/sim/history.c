@@ -118,6 +118,8 @@ static void check_logged_redactions(struct run *r, struct history *h, const stru
 		if (!(c->bytes[i / 8] >> i % 8 & 1) || block[i].redaction_logged)
 			continue;
 		block[i].redaction_logged = true;
+		if (!block[i].redacted)
+			hold_workload_check_deletion(r, &block[i], "redacted");
 		if (block[i].key != r->erased && !block[i].moved)
 			consumer_workload_check_deletion(r, &block[i], latest_wall_ms(r),
 							 "redacted");
@@ -135,9 +137,11 @@ static void check_logged_deletions(struct run *r, struct history *h, const struc
 	AZ(system_cmd_decode(&c, command.data, command.len, NULL));
 	if (rec->kind == RECORD_REDACT)
 		check_logged_redactions(r, h, &c.retain);
-	for (; rec->kind == RECORD_TRIM && h->trim_logged < c.retain.end; h->trim_logged++)
+	for (; rec->kind == RECORD_TRIM && h->trim_logged < c.retain.end; h->trim_logged++) {
 		consumer_workload_check_deletion(r, &h->v[h->trim_logged], latest_wall_ms(r),
 						 "trimmed");
+		hold_workload_check_deletion(r, &h->v[h->trim_logged], "trimmed");
+	}
 	buf_release(&command);
 }
 
@@ -162,6 +166,7 @@ static bool append_record(void *arg, const struct record *rec)
 	scan->run->coverage.seen[COVER_MOVED_RECORD] += h->v[h->n - 1].moved;
 	if (rec->kind == RECORD_TRIM || rec->kind == RECORD_REDACT)
 		check_logged_deletions(scan->run, h, rec);
+	hold_workload_check_record(scan->run, h, rec);
 	return true;
 }
 

@@ -150,12 +150,23 @@ static bool addresses_converged(const struct run *r)
 	return true;
 }
 
+/* Retention would keep appending entries, so the replicas would never become idle. */
+static void stop_retention(struct run *r)
+{
+	r->cluster.cfg.node.retention.enabled = false;
+	for (unsigned i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (r->cluster.nodes[i].node)
+			retention_disable(r->cluster.nodes[i].node);
+}
+
 static bool converged(struct run *r)
 {
 	unsigned i, k;
 
-	if (r->cluster.sim.events % 64 || !all_up(r) || erasure_pending(r))
+	if (r->cluster.sim.events % 64 || !all_up(r) || erasure_pending(r) ||
+	    !move_workload_converged(r) || !hold_workload_converged(r))
 		return false;
+	stop_retention(r);
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++)
 			if (!device_converged(r, r->devices[i][k]))
@@ -164,8 +175,7 @@ static bool converged(struct run *r)
 	if (!bit_flips_repaired(r) || !ready(r) || !features_converged(r) ||
 	    !group_workload_converged(r) || !consumer_workload_converged(r) ||
 	    !key_workload_converged(r) || !media_workload_converged(r) ||
-	    !push_workload_converged(r) || !auditor_converged(r) || !move_workload_converged(r) ||
-	    !addresses_converged(r))
+	    !push_workload_converged(r) || !auditor_converged(r) || !addresses_converged(r))
 		return false;
 	r->upgraded = r->p.old_nodes != 0;
 	return replicas_converged(r);
@@ -183,6 +193,17 @@ static uint64_t installs(const struct run *r)
 		if (sim_cluster_is_up(&r->cluster, i))
 			n += install_completed_count(r->cluster.nodes[i].node);
 	return n < limit ? n : limit;
+}
+
+/* An erasure waits for the compaction of every segment on every replica. The limit detects an endless
+ * series of compactions as a hang. */
+static uint64_t compactions(const struct run *r)
+{
+	uint64_t n = 0;
+
+	for (uint32_t shard = 0; shard < r->shards; shard++)
+		n += r->history[shard].compactions;
+	return n < 10000 ? n : 10000;
 }
 
 /* Counts downloaded snapshot data as progress, because the rate limit can make a download last
@@ -218,7 +239,7 @@ static bool quiesce(struct run *r)
 		progress = r->check.acked + r->check.refused + r->check.delivered +
 			   r->check.workload_responses + push_workload_request_count(r) +
 			   r->coverage.seen[COVER_MOVED_RECORD] + installs(r) + snapshot_chunks(r) +
-			   1;
+			   compactions(r) + 1;
 	} while (progress != previous && !failed(r));
 	return false;
 }
@@ -260,6 +281,8 @@ static void report_hang(struct run *r)
 		run_fail(r, "the account was not erased");
 	else if (!move_workload_converged(r))
 		run_fail(r, "a slot move did not finish");
+	else if (!hold_workload_converged(r))
+		run_fail(r, "a hold was not released, or an erasure was not attested");
 	else if (!group_workload_converged(r))
 		run_fail(r, "group requests or fan-out did not complete");
 	else if (!key_workload_converged(r))
@@ -370,11 +393,6 @@ static void heal(struct run *r)
 	chaos_heal(r);
 	push_workload_heal(r);
 	media_workload_heal(r);
-	/* Retention would keep appending entries, so the replicas would never become idle. */
-	r->cluster.cfg.node.retention.enabled = false;
-	for (i = 1; i <= r->cluster.cfg.nodes; i++)
-		if (r->cluster.nodes[i].node)
-			retention_disable(r->cluster.nodes[i].node);
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];
@@ -417,6 +435,7 @@ static void run_phases(struct run *r)
 		return;
 	}
 	message_workload_start(r);
+	hold_workload_start(r);
 	group_workload_start(r);
 	key_workload_start(r);
 	push_workload_start(r);
@@ -444,6 +463,7 @@ static void run_phases(struct run *r)
 	media_workload_check_end(r);
 	consumer_workload_check_end(r);
 	move_workload_check_end(r);
+	hold_workload_check_end(r);
 }
 
 static void report(struct run *r, struct run_result *out)

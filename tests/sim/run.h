@@ -121,6 +121,9 @@ enum cover {
 	COVER_FENCED,
 	COVER_HOLD_EXCEEDED,
 	COVER_EXPIRED,
+	COVER_DELETED_BESIDE_HOLD,
+	COVER_ERASURE_DEFERRED,
+	COVER_ERASURE_COMMITTED,
 	COVER_SHARD_ADDED,
 	COVER_MOVE_DONE,
 	COVER_MOVE_CANCELLED,
@@ -257,10 +260,12 @@ struct run {
 	/* The request for another shard on each node, and the node generation that started it. */
 	struct shard_call add_shard[SIM_NODES_MAX + 1];
 	unsigned adding[SIM_NODES_MAX + 1];
-	struct cmd_shard voters;  /* all nodes, with their disks from before the first fault */
-	uint64_t last_move;	  /* ID of the latest slot move that was accepted */
-	uint64_t erased;	  /* the account whose erasure was requested, or 0 */
-	bool erasure_acked;	  /* the erasure was acknowledged */
+	struct cmd_shard voters; /* all nodes, with their disks from before the first fault */
+	uint64_t last_move;	 /* ID of the latest slot move that was accepted */
+	uint64_t erased;	 /* the account whose erasure was requested, or 0 */
+	bool erasure_acked;	 /* the erasure was acknowledged */
+	enum { HOLD_NONE, HOLD_PLACING, HOLD_PLACED, HOLD_IN_FORCE, HOLD_RELEASING } hold;
+	uint64_t release_us;	  /* when the hold is released */
 	uint64_t readonly_us;	  /* when a shard was last read-only from disk pressure, or 0 */
 	uint64_t read_leaders_us; /* earliest time for the next chaos_two_leaders() reads */
 	struct coverage coverage;
@@ -314,6 +319,15 @@ void message_workload_send(struct device *d); /* called at d->next_write_us */
 void message_workload_erase(struct run *r);   /* erases the last account, with retries */
 int account_index(const struct run *r, uint64_t id);
 struct device *device_of(struct run *r, uint64_t account, uint32_t device);
+
+/* workload_holds.c */
+void hold_workload_start(struct run *r);
+/* Checks a record whose deletion has just been logged. */
+void hold_workload_check_deletion(struct run *r, const struct record_info *k, const char *action);
+/* Checks the latest record of a history. */
+void hold_workload_check_record(struct run *r, const struct history *h, const struct record *rec);
+bool hold_workload_converged(struct run *r);
+void hold_workload_check_end(struct run *r);
 
 /* workload_groups.c */
 void group_workload_init(struct run *r);

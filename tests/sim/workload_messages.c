@@ -2,6 +2,7 @@
  * device send messages and fetch history at random, and erases one account. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "consensus/fsm/policy.h"
 #include "services/contact/contact.h"
 #include "tests/lib/operation.h"
 #include "tests/sim/run.h"
@@ -72,15 +73,33 @@ static bool protect_account(struct run *r, uint64_t account)
 }
 
 /* Sets a retention policy in every shard. */
+/* Returns true if a replica of shard 0 has the value, and every shard has received it. */
+static bool has_distributed(struct run *r, enum retain_op op, uint64_t ms)
+{
+	for (unsigned i = 1; i <= r->cluster.cfg.nodes; i++) {
+		struct node *n = r->cluster.nodes[i].node;
+		struct fsm *m = n ? node_local_fsm(n, 0) : NULL;
+
+		if (m && policy_status(m).distributed == policy_status(m).version &&
+		    ms == (op == RETAIN_TTL	? fsm_ttl_ms(m) :
+			   op == RETAIN_MINIMUM ? fsm_minimum_retention_ms(m) :
+						  fsm_consumer_hold_ms(m)))
+			return true;
+	}
+	return false;
+}
+
 static bool set_policy(struct run *r, enum retain_op op, uint64_t ms)
 {
 	struct cmd cmd = SYSTEM_CMD(RETAIN, .retain = { .op = op, .ttl_ms = ms });
+	uint64_t end_us = r->cluster.sim.now_us + SETUP_TIMEOUT_US;
 	struct result res;
 
-	for (uint32_t shard = 0; shard < r->p.cluster.node.shards; shard++) {
-		if (!run_command(r, &cmd, shard, &res) || res.status)
+	if (!run_command(r, &cmd, 0, &res) || res.status)
+		return false;
+	while (!has_distributed(r, op, ms))
+		if (r->cluster.sim.now_us >= end_us || !sim_cluster_step(&r->cluster))
 			return false;
-	}
 	return true;
 }
 
@@ -149,7 +168,7 @@ bool message_workload_setup(struct run *r)
 	if (r->p.consumers && (!set_policy(r, RETAIN_MINIMUM, r->p.minimum_ms) ||
 			       !set_policy(r, RETAIN_CONSUMER_HOLD, r->p.consumer_hold_ms)))
 		return false;
-	return !r->p.cluster.node.retention.enabled || set_policy(r, RETAIN_POLICY, r->p.ttl_ms);
+	return !r->p.cluster.node.retention.enabled || set_policy(r, RETAIN_TTL, r->p.ttl_ms);
 }
 
 int account_index(const struct run *r, uint64_t id)

@@ -143,7 +143,8 @@ bool move_workload_converged(struct run *r)
 		struct move_cmd verdict;
 
 		if (!m || fsm_transfer(m) ||
-		    former_owner_next_verdict(m, &(struct verdict_scan){ 0 }, &verdict, NULL) ||
+		    former_owner_next_erasure(m, &(struct erasure_queue_scan){ 0 }, &verdict,
+					      NULL) ||
 		    verdict.op)
 			return false;
 	}

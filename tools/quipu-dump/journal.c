@@ -232,7 +232,7 @@ static const char *cmd_name(uint8_t t)
 					     [SYSTEM_CMD_RETAIN] = "retain",
 					     [SYSTEM_CMD_MOVE] = "move",
 					     [SYSTEM_CMD_SHARD_ADD] = "shard-add",
-					     [SYSTEM_CMD_INHERIT] = "inherit" };
+					     [SYSTEM_CMD_POLICY] = "policy" };
 
 	return t < sizeof names / sizeof *names && names[t] ? names[t] : "?";
 }
@@ -323,10 +323,12 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 						   "compact",
 						   "roll",
 						   "summaries",
-						   "policy",
+						   "ttl",
 						   [RETAIN_MINIMUM] = "minimum",
 						   "consumer-hold",
-						   "expire" };
+						   "expire",
+						   "distributed",
+						   "erasure" };
 
 		out_string(d, "op", ops[sys.retain.op]);
 		out_uint(d, "base", sys.retain.base);

@@ -250,19 +250,19 @@ static void on_queue_changed(struct router_call *c, int err, const struct fsm_re
 		respond_with_id(r, move.id);
 }
 
-static void on_target_policies(struct router_call *c, int err, const struct fsm_result *res)
+static void on_target_policy(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	struct policies_result policies;
+	struct policy_result policy;
 	uint32_t source = field(r, "source"), target = field(r, "target"), last = field(r, "last");
 	struct slot_set slots = { { 0 } };
 	struct buf cmd = BUF_INIT;
 
 	if (!admin_finish_call(r, err, res) ||
-	    !admin_decoded(r, policies_result_get(&policies, res->data, res->len)))
+	    !admin_decoded(r, policy_result_get(&policy, res->data, res->len)))
 		return;
-	/* Without its policies, the target could delete records before the minimum retention. */
-	if (target >= node_initial_shard_count(r->env->node) && !policies.complete) {
+	/* Without the policy, the target could delete records before the minimum retention. */
+	if (target >= node_initial_shard_count(r->env->node) && !policy.version) {
 		admin_fail(r, "unavailable", "cannot move slots: shard %u is still starting",
 			   target);
 		return;
@@ -317,7 +317,7 @@ static void check_replicas(struct admin_req *r)
 	if (is_dry_run(r) && json_is_true(json_object_get(r->in, "new_target")))
 		admin_ok(r, NULL);
 	else if (require_leader(r, target) && require_disk_space(r, target))
-		query_shard(r, target, SYSTEM_QUERY_POLICIES, on_target_policies);
+		query_shard(r, target, SYSTEM_QUERY_POLICY, on_target_policy);
 }
 
 /* The source no longer owns the slots of a finished move, so only the token identifies a retry. */

@@ -1,9 +1,10 @@
-/* Admin commands for retention: status, policies, audit holds and account erasure.
- * An audit hold suspends the deletion of an account's records. */
-#include "base/assert.h"
+/* Admin commands for retention: status, the policy, holds and the erasure of accounts. */
+#include "consensus/cluster/time_sync.h"
 #include "consensus/retention/retention.h"
 #include "gateway/admin/commands.h"
 #include "services/account/account.h"
+
+#include <string.h>
 
 /* Fails the request if retention is disabled, because the change would have no effect. */
 static bool require_retention(struct admin_req *r)
@@ -49,84 +50,87 @@ void admin_retention(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-/* After a retried erasure, ST_EXISTS means that an earlier attempt succeeded. */
-static void on_account_updated(struct router_call *c, int err, const struct fsm_result *res)
+/* After a retry, ST_EXISTS means that an earlier attempt succeeded. */
+static void on_account_erased(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	bool is_erasure = c->op.op == &account_erase_op,
-	     retried_erase = is_erasure && c->attempts > 0;
+	bool retried = c->attempts > 0;
 	struct account_erase_response erased = { 0 };
 
 	if (!admin_finish_call(r, err, res))
 		return;
-	if (is_erasure)
-		operation_response(&account_erase_op, err, res, &erased);
-	if (res->status && !(res->status == ST_EXISTS && retried_erase))
+	operation_response(&account_erase_op, err, res, &erased);
+	if (res->status && !(res->status == ST_EXISTS && retried))
 		admin_fail_status(r, res->status);
 	else
 		admin_ok(r, json_pack("{s:s*}", "unknown", erased.was_unknown ? "account" : NULL));
-}
-
-static void update_account(struct admin_req *r, struct op_call op)
-{
-	if (admin_call(r, ROUTER_BY_KEY, op))
-		r->call->cb = on_account_updated;
 }
 
 void admin_account_erase(struct admin_req *r)
 {
 	bool lost = json_is_true(json_object_get(r->in, "lost"));
 
-	if (require_retention(r) && admin_require_account(r))
-		update_account(r, account_erase(&(struct account_erase_request){ r->account, lost },
-						NULL));
+	if (require_retention(r) && admin_require_account(r) &&
+	    admin_call(r, ROUTER_BY_KEY,
+		       account_erase(&(struct account_erase_request){ r->account, lost }, NULL)))
+		r->call->cb = on_account_erased;
 }
 
-void admin_account_hold(struct admin_req *r)
-{
-	const json_t *on = json_object_get(r->in, "on");
+/* ---- Changing the policy ----------------------------------------------------------------- */
 
-	if (!require_retention(r) || !admin_require_account(r))
-		return;
-	if (!json_is_boolean(on))
-		admin_fail(r, "bad-request", "\"on\" must be true or false");
-	else
-		update_account(
-			r, account_hold(&(struct account_hold_request){ r->account,
-									.held = json_is_true(on) },
-					NULL));
-}
-
-/* ---- Setting a policy, one shard at a time ---------------------------------------------- */
-
-static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard);
-
-struct policy_call {
-	unsigned op; /* of struct cmd_retain */
+struct policy_wait {
+	uint64_t version; /* one that includes the change; 0 before the first response */
 };
+
+static void on_policy_status(struct router_call *c, int err, const struct fsm_result *res)
+{
+	struct policy_wait *wait = ROUTER_STATE(c, policy_wait);
+	struct admin_req *r = c->arg;
+	struct policy_result policy;
+	bool known = !err && policy_result_get(&policy, res->data, res->len), done;
+
+	if (known && !wait->version)
+		wait->version = policy.version;
+	done = known && policy.distributed >= wait->version;
+	if (known && !done && router_retry(r->env->router, c))
+		return;
+	admin_finish_call(r, 0, res);
+	if (done)
+		admin_ok(r, NULL);
+	else
+		admin_fail(
+			r, "unavailable",
+			"the change is stored, but not every shard has applied it yet; each will "
+			"do so when it has a leader");
+}
+
+/* Completes the request once every shard has the current policy. */
+static void await_distribution(struct admin_req *r)
+{
+	struct router_call *c = admin_new_call(r, on_policy_status);
+
+	if (!c)
+		return;
+	c->shard = 0;
+	*ROUTER_STATE(c, policy_wait) = (struct policy_wait){ 0 };
+	router_query(r->env->router, c, SYSTEM_QUERY_POLICY);
+}
 
 static void on_policy_set(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	unsigned op = ROUTER_STATE(c, policy_call)->op;
-	uint32_t shard = c->shard;
 
 	if (admin_call_succeeded(r, err, res))
-		set_policy_from(r, op, shard + 1);
+		await_distribution(r);
 }
 
-static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard)
+static void set_policy(struct admin_req *r, unsigned op, uint64_t seconds)
 {
-	uint64_t seconds = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
 	struct system_cmd cmd = { SYSTEM_CMD_RETAIN, .retain = { op, .ttl_ms = seconds * 1000 } };
-	struct router_call *c;
+	struct router_call *c = admin_new_call(r, on_policy_set);
 
-	if (shard >= node_shard_count(r->env->node)) {
-		admin_ok(r, NULL);
-	} else if ((c = admin_new_call(r, on_policy_set))) {
-		ROUTER_STATE(c, policy_call)->op = op;
-		router_propose_system(c, shard, &cmd);
-	}
+	if (c)
+		router_propose_system(c, 0, &cmd);
 }
 
 void admin_retention_ttl(struct admin_req *r)
@@ -134,7 +138,7 @@ void admin_retention_ttl(struct admin_req *r)
 	uint64_t seconds;
 
 	if (require_retention(r) && admin_require_uint(r, "seconds", 1, TTL_MAX_S, &seconds))
-		set_policy_from(r, RETAIN_POLICY, 0);
+		set_policy(r, RETAIN_TTL, seconds);
 }
 
 /* Unlike the TTL, these may be set while retention is disabled, so that enabling it is safe. */
@@ -143,7 +147,7 @@ static void set_audit_policy(struct admin_req *r, unsigned op)
 	uint64_t seconds;
 
 	if (admin_require_uint(r, "seconds", 0, RETAIN_KEEP_MAX_S, &seconds))
-		set_policy_from(r, op, 0);
+		set_policy(r, op, seconds);
 }
 
 void admin_retention_minimum(struct admin_req *r)
@@ -154,4 +158,133 @@ void admin_retention_minimum(struct admin_req *r)
 void admin_retention_consumer_hold(struct admin_req *r)
 {
 	set_audit_policy(r, RETAIN_CONSUMER_HOLD);
+}
+
+/* ---- Holds ------------------------------------------------------------------------------- */
+
+/* Reads the request's hold, whose reason then points into the request. */
+static bool require_hold(struct admin_req *r, struct hold *hold)
+{
+	static const char name_characters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+					      "0123456789-_./";
+	const json_t *on = json_object_get(r->in, "on"), *name = json_object_get(r->in, "name");
+	const json_t *reason = json_object_get(r->in, "reason");
+	size_t name_len = json_string_length(name);
+
+	if (!admin_require_account(r))
+		return false;
+	if (!json_is_boolean(on)) {
+		admin_fail(r, "bad-request", "\"on\" must be true or false");
+	} else if (name && (!name_len || name_len > HOLD_NAME_MAX ||
+			    strspn(json_string_value(name), name_characters) != name_len)) {
+		admin_fail(
+			r, "bad-request",
+			"the name of a hold has 1 to %d letters, digits and characters from -_./",
+			HOLD_NAME_MAX);
+	} else if (reason &&
+		   (!json_is_string(reason) || json_string_length(reason) > HOLD_REASON_MAX)) {
+		admin_fail(r, "bad-request", "\"reason\" must be a string of at most %d bytes",
+			   HOLD_REASON_MAX);
+	} else {
+		*hold = (struct hold){ .account = r->account,
+				       .reason = bytes_of(json_string_value(reason),
+							  json_string_length(reason)),
+				       .released = json_is_false(on),
+				       .time_ms = clock_wall_ms(node_clock(r->env->node)) };
+		strcpy(hold->name, name ? json_string_value(name) : "default");
+		return true;
+	}
+	return false;
+}
+
+static void on_hold_changed(struct router_call *c, int err, const struct fsm_result *res)
+{
+	struct admin_req *r = c->arg;
+	const struct hold *hold = r->state;
+	bool may_have_applied = c->outcome_unknown;
+
+	if (!admin_finish_call(r, err, res))
+		return;
+	if (res->status == ST_OK || (res->status == ST_NOT_FOUND && may_have_applied))
+		await_distribution(r);
+	else if (res->status == ST_NOT_FOUND)
+		admin_fail(r, "not-found",
+			   "cannot release the hold \"%s\": the account has no hold "
+			   "of that name",
+			   hold->name);
+	else if (res->status == ST_EXISTS)
+		admin_fail(r, "exists",
+			   "cannot place the hold \"%s\": the account already has it, "
+			   "with another reason",
+			   hold->name);
+	else if (res->status == ST_TOO_LARGE)
+		admin_fail(r, "rejected",
+			   "cannot place the hold \"%s\": the limits are %d holds on "
+			   "one account, and %d held accounts",
+			   hold->name, ACCOUNT_HOLDS_MAX, HELD_KEYS_MAX);
+	else
+		admin_fail_status(r, res->status);
+}
+
+static void change_hold(struct admin_req *r)
+{
+	struct buf hold = BUF_INIT;
+
+	hold_put(&hold, r->state);
+	if (admin_call(r, 0,
+		       account_hold(&(struct account_hold_request){ buf_bytes(&hold) }, NULL)))
+		r->call->cb = on_hold_changed;
+	buf_release(&hold);
+}
+
+/* An erased account can be held too, because its messages stay in other inboxes. */
+static void on_account_found(void *arg, const struct account_get_response *account)
+{
+	struct admin_req *r = arg;
+
+	if (account->erased || !admin_failed(r, account->status))
+		change_hold(r);
+}
+
+void admin_account_hold(struct admin_req *r)
+{
+	struct hold *hold = admin_state(r, sizeof *hold);
+
+	if (!require_hold(r, hold))
+		return;
+	if (hold->released)
+		change_hold(r);
+	else
+		admin_call(r, ROUTER_BY_KEY,
+			   account_get(&(struct account_get_request){ .account = r->account },
+				       on_account_found));
+}
+
+static void on_holds(void *arg, const struct account_list_holds_response *page)
+{
+	struct admin_req *r = arg;
+	struct hold hold;
+	json_t *list;
+
+	if (admin_failed(r, page->status))
+		return;
+	list = json_array();
+	for (struct bytes rest = page->holds; hold_next(&rest, &hold);) {
+		json_t *o = json_pack("{s:o,s:s}", "account", admin_id_json(hold.account), "name",
+				      hold.name);
+
+		admin_set_text(o, "reason", hold.reason.data, hold.reason.len);
+		admin_set_uint(o, "placed_ms", hold.time_ms);
+		json_array_append_new(list, o);
+	}
+	admin_ok(r, json_pack("{s:o,s:o*}", "holds", list, "next",
+			      page->next ? admin_id_json(page->next) : NULL));
+}
+
+void admin_account_holds(struct admin_req *r)
+{
+	struct account_list_holds_request request = { 0 };
+
+	if (!json_object_get(r->in, "first") || admin_require_id(r, "first", &request.first))
+		admin_call(r, 0, account_list_holds(&request, on_holds));
 }

@@ -94,15 +94,15 @@ def test_record_names_the_actor_and_separates_claims(node):
     assert (created["action"], created["target"]) == ("account-add", account)
     assert held == {"action": "account-hold", "actor": pwd.getpwuid(os.geteuid()).pw_name,
                     "uid": os.geteuid(), "node": 1, "id": held["id"], "target": account,
-                    "arguments": {"account": account, "on": True},
+                    "arguments": {"account": account, "on": True, "reason": "case 4711"},
                     "claimed": {"command": "account hold", "sudo_user": "maria",
                                 "reason": "case 4711"}}
-    with pytest.raises(AdminError, match="held"):
-        node.admin("account-erase", account=account, actor="someone else", dry_run=True)
+    with pytest.raises(AdminError, match="not-found"):
+        node.admin("account-erase", account="%016x" % 77, actor="someone else", dry_run=True)
     until(lambda: actions(node)[-1]["action"] == "failure", "the record of the failure")
     attempt, failure = actions(node)[-2:]
     assert (attempt["action"], attempt["actor"]) == ("account-erase", held["actor"])
-    assert (failure["id"], failure["error"]) == (attempt["id"], "held")
+    assert (failure["id"], failure["error"]) == (attempt["id"], "not-found")
 
 
 def test_changes_are_recorded_and_queries_are_not(node, work_dir):

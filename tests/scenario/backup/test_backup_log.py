@@ -104,12 +104,7 @@ def test_older_backup_gets_the_latest_holds_revocations_and_minimum_retention(st
             node.admin("account-hold", account=account, on=on)
 
     def is_held(node, account):
-        try:
-            node.admin("account-erase", account=account)
-        except AdminError as e:
-            assert e.error == "held"
-            return True
-        return False
+        return account in [hold["account"] for hold in node.admin("account-holds")["holds"]]
 
     def restrictions(node):
         return ([is_held(node, a) for a in (held, released, briefly, new)],

@@ -98,11 +98,6 @@ def test_erasing_an_account_removes_its_messages_from_disk(node):
         await a.connect(node.address)
         await a.send(b.account, body)
         until(lambda: on_disk(node, body), "the message to reach its segment")
-        node.admin("account-hold", account=account, on=True)
-        with pytest.raises(AdminError) as e:
-            node.admin("account-erase", account=account)
-        assert e.value.error == "held"
-        node.admin("account-hold", account=account, on=False)
         node.admin("account-erase", account=account)
         with pytest.raises(AdminError) as e:
             node.admin("account-erase", account=account)

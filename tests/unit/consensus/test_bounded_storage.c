@@ -65,7 +65,7 @@ static void propose(void)
 
 static void set_retention(uint64_t ttl_ms)
 {
-	fx->cmd = SYSTEM_CMD(RETAIN, .retain = { RETAIN_POLICY, .ttl_ms = ttl_ms });
+	fx->cmd = SYSTEM_CMD(RETAIN, .retain = { RETAIN_TTL, .ttl_ms = ttl_ms });
 	propose();
 }
 

@@ -1,5 +1,6 @@
 /* Tests adding shards to a simulated cluster of three nodes. */
 #include "consensus/client/rpc.h"
+#include "consensus/fsm/policy.h"
 #include "consensus/placement/shard_table.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
@@ -84,7 +85,8 @@ static bool started_without_unready_node(void)
 
 static void test_shard_is_added_once_and_nodes_stay_ready(void **state)
 {
-	struct system_cmd late = { .type = SYSTEM_CMD_INHERIT, .policies = { 1000, 0, 0 } };
+	struct system_cmd late = { .type = SYSTEM_CMD_POLICY,
+				   .policy = { .version = 1, .ttl_ms = 1000 } };
 
 	(void)state;
 	start(1);
@@ -95,6 +97,37 @@ static void test_shard_is_added_once_and_nodes_stay_ready(void **state)
 	assert_int_equal(propose(1, &add_cmd), FSM_BAD_REQUEST);
 	assert_int_equal(propose(INITIAL, &late), FSM_OK);
 	assert_true(shard_has_started());
+}
+
+static bool is_distributed(void)
+{
+	struct policy_result policy = policy_status(node_local_fsm(node_at(1), 0));
+
+	return policy.distributed == policy.version;
+}
+
+static void test_policy_reaches_an_unavailable_shard_after_a_change_of_leader(void **state)
+{
+	struct system_cmd ttl = { SYSTEM_CMD_RETAIN, .retain = { RETAIN_TTL, .ttl_ms = 5000 } };
+
+	(void)state;
+	start(3);
+	assert_int_equal(propose(0, &add_cmd), FSM_OK);
+	assert_true(run_until(shard_has_started, 30 * S));
+	assert_int_equal(propose(1, &ttl), FSM_BAD_REQUEST);
+	net_sim_drop_shard(cluster->net, 1);
+	assert_int_equal(propose(0, &ttl), FSM_OK);
+	run_until(never, 5 * S);
+	assert_false(is_distributed());
+	assert_int_equal(fsm_ttl_ms(node_local_fsm(node_at(1), INITIAL)), 5000);
+	for (unsigned id = 1; id <= 3; id++)
+		sim_cluster_crash(cluster, id, SIM_CRASH_POWER);
+	net_sim_drop_shard(cluster->net, -1);
+	for (unsigned id = 1; id <= 3; id++)
+		assert_true(sim_cluster_start(cluster, id));
+	run_until(never, 10 * S);
+	assert_true(is_distributed());
+	assert_int_equal(fsm_ttl_ms(node_local_fsm(node_at(1), 1)), 5000);
 }
 
 static void test_voter_that_was_down_creates_its_replica_later(void **state)
@@ -173,6 +206,9 @@ int main(void)
 		cmocka_unit_test_teardown(test_shard_is_added_once_and_nodes_stay_ready, teardown),
 		cmocka_unit_test_teardown(test_voter_that_was_down_creates_its_replica_later,
 					  teardown),
+		cmocka_unit_test_teardown(
+			test_policy_reaches_an_unavailable_shard_after_a_change_of_leader,
+			teardown),
 		cmocka_unit_test_teardown(test_voter_with_another_disk_joins_as_a_new_replica,
 					  teardown),
 		cmocka_unit_test_teardown(

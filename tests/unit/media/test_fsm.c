@@ -217,15 +217,37 @@ static void test_hold_postpones_deletion(void **state)
 	(void)state;
 	media_id_generate(id, BOB, &rng);
 	create_upload(BOB, id, 10);
-	assert_int_equal(RUN(account_hold, BOB, .held = true).status, ST_OK);
+	assert_int_equal(apply_one(hold_cmd(BOB, "case", true)).status, ST_OK);
 	drop(BOB, id);
 	assert_int_equal(count_expired(), 1);
 	assert_false(sweep(id));
 	assert_int_equal(count_expired(), 0); /* postponed by one day */
-	assert_int_equal(RUN(account_hold, BOB, .held = false).status, ST_OK);
+	assert_int_equal(apply_one(hold_cmd(BOB, "case", false)).status, ST_OK);
 	fx->time_ms += DAY_MS;
 	assert_int_equal(count_expired(), 1);
 	assert_true(sweep(id));
+}
+
+static void test_hold_defers_the_erasure_of_objects_but_not_those_of_others(void **state)
+{
+	uint8_t held[16], other[16];
+
+	(void)state;
+	media_id_generate(held, ALICE, &rng);
+	media_id_generate(other, BOB, &rng);
+	create_upload(ALICE, held, 10);
+	create_upload(BOB, other, 10);
+	assert_int_equal(apply_one(hold_cmd(ALICE, "case", true)).status, ST_OK);
+	assert_int_equal(RUN(account_erase, .account = ALICE).status, ST_OK);
+	assert_int_equal(count_expired(), 0);
+	assert_int_equal(RUN(account_erase, .account = BOB).status, ST_OK);
+	assert_int_equal(count_expired(), 1);
+	assert_true(sweep(other));
+	assert_int_equal(mark_deleted(other, 1).status, ST_OK);
+	assert_false(sweep(held));
+	assert_int_equal(apply_one(hold_cmd(ALICE, "case", false)).status, ST_OK);
+	assert_int_equal(count_expired(), 1);
+	assert_true(sweep(held));
 }
 
 static void test_account_erasure_expires_its_objects(void **state)
@@ -494,6 +516,7 @@ int main(void)
 		T(byte_and_object_quotas_are_enforced),
 		T(unfinished_upload_expires),
 		T(hold_postpones_deletion),
+		T(hold_defers_the_erasure_of_objects_but_not_those_of_others),
 		T(account_erasure_expires_its_objects),
 		T(listing_pages_in_id_order),
 		T(malformed_commands_are_rejected),

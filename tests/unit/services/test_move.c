@@ -567,18 +567,15 @@ static enum retain_verdict verdict_of(const struct result *ack, uint64_t now_ms)
 	return services_fsm.retention->classify(fsm_of(ack->send.shard), &record, now_ms, 1000);
 }
 
-static void holds_and_erasure_reach_all_former_owners(void **state)
+static void erasure_reaches_all_former_owners(void **state)
 {
 	struct result delivered = send_message(1, 10), pending;
 
 	(void)state;
 	assert_int_equal(RUN(inbox_acknowledge, account, .device = 1, .cursor = 1).status, ST_OK);
-	assert_int_equal(RUN(account_hold, account, .held = true).status, ST_OK);
 	move_to(2);
-	assert_int_equal(verdict_of(&delivered, 0), VERDICT_HELD);
 	pending = send_message(2, 10);
 	move_to(0);
-	assert_int_equal(RUN(account_hold, account, .held = false).status, ST_OK);
 	AWAIT(verdict_of(&delivered, 0) == VERDICT_DEAD && verdict_of(&pending, 0) == VERDICT_LIVE);
 	assert_int_equal(verdict_of(&pending, 1000), VERDICT_DEAD);
 	assert_int_equal(RUN(account_erase, .account = account).status, ST_OK);
@@ -598,11 +595,11 @@ static void unavailable_former_owner_does_not_block_erasure_at_the_others(void *
 	run_for(S);
 	for (unsigned i = 1; i <= 3; i++)
 		row_put(node_local_fsm(cluster->nodes[i].node, 2)->store,
-			SYSTEM_TABLE_VERDICT_QUEUE, key, sizeof key, 9);
+			SYSTEM_TABLE_ERASURE_QUEUE, key, sizeof key, 1);
 	assert_int_equal(RUN(account_erase, .account = account).status, ST_OK);
 	AWAIT(verdict_of(&ack, 0) == VERDICT_ERASED);
 	assert_non_null(
-		row_get(fsm_of(2)->store, SYSTEM_TABLE_VERDICT_QUEUE, key, sizeof key, &len));
+		row_get(fsm_of(2)->store, SYSTEM_TABLE_ERASURE_QUEUE, key, sizeof key, &len));
 }
 
 /* Runs one step of a registration or a link, and then moves the slot that it used. */
@@ -640,9 +637,9 @@ static void every_moving_table_has_a_rule(void **state)
 
 static void command_matches_its_golden_bytes(void **state)
 {
-	static const uint8_t golden[] = { 21, 0xff, 0xff, 0x7f, 7,  1,	2,  3,	 4,  5,	 6,
-					  7,  8,    9,	  10,	18, 11, 12, 13,	 14, 15, 16,
-					  17, 3,    7,	  0,	1,  2,	1,  'k', 1,  'v' };
+	static const uint8_t golden[] = { 21, 0xff, 0xff, 0x1f, 7,  1,	2,  3,	 4,  5,
+					  6,  7,    8,	  9,	10, 18, 11, 12,	 13, 14,
+					  15, 16,   7,	  0,	1,  2,	1,  'k', 1,  'v' };
 	struct chunk_item item = { 0 };
 	struct move_cmd c;
 	struct cursor in;
@@ -650,7 +647,7 @@ static void command_matches_its_golden_bytes(void **state)
 	(void)state;
 	for (size_t len = 0; len <= sizeof golden; len++)
 		assert_int_equal(move_cmd_decode(&c, golden, len), len == sizeof golden);
-	assert_true(c.op == MOVE_OP_CHUNK && c.id == 1 && c.step == 7 && c.version == 17);
+	assert_true(c.op == MOVE_OP_CHUNK && c.id == 1 && c.step == 7 && c.key == 16);
 	assert_int_equal(c.restore_epoch, 18);
 	in = cursor_of(c.data.data + 1, c.data.len - 1);
 	assert_true(chunk_item_next(&item, &in));
@@ -677,7 +674,7 @@ int main(void)
 		TEST(stalled_move_is_cancelled_when_its_change_log_is_full),
 		TEST(request_for_another_slot_does_not_expire_a_frozen_row),
 		TEST(trimmed_inbox_reports_its_gap_after_a_move),
-		TEST(holds_and_erasure_reach_all_former_owners),
+		TEST(erasure_reaches_all_former_owners),
 		TEST(registration_and_linking_continue_across_moves),
 		TEST(unavailable_former_owner_does_not_block_erasure_at_the_others),
 		TEST(move_is_cancelled_if_the_fanout_stays_paused),

@@ -1,20 +1,22 @@
 /* Tests retention in the state machine: which records may be deleted, audit holds, account erasure,
  * and how retries and queries behave after a trim. The fixture (fsm_fixture.h) is one shard without
  * Raft. */
+#include "consensus/fsm/erasure.h"
+#include "consensus/fsm/permanent.h"
+#include "consensus/fsm/policy.h"
+#include "log/segment/frame.h"
 #include "services/account/account_fsm.h"
+#include "services/audit/audit.h"
 #include "services/chat/dedupe.h"
 #include "services/chat/mailbox.h"
 #include "services/chat/retention.h"
 #include "tests/lib/fsm_fixture.h"
 
+#include <stdio.h>
+
 static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 {
 	return SYSTEM_CMD(RETAIN, .retain = { op, base, end, fsm_retention_epoch(&fx->m) });
-}
-
-static struct cmd hold(uint64_t account, bool on)
-{
-	return OP_CMD(account_hold, account, .held = on);
 }
 
 static struct cmd erase(uint64_t account)
@@ -53,9 +55,9 @@ static int apply_status(struct cmd c)
 	return apply_one(c).status;
 }
 
-static void test_records_expire_by_ttl_or_ack_unless_held(void **state)
+static void test_records_expire_by_ttl_or_ack(void **state)
 {
-	struct cmd ttl = SYSTEM_CMD(RETAIN, .retain = { RETAIN_POLICY, .ttl_ms = 5000 });
+	struct cmd ttl = SYSTEM_CMD(RETAIN, .retain = { RETAIN_TTL, .ttl_ms = 5000 });
 	uint64_t offset, sent_ms;
 
 	(void)state;
@@ -69,12 +71,6 @@ static void test_records_expire_by_ttl_or_ack_unless_held(void **state)
 	assert_int_equal(apply_status(ttl), ST_OK);
 	assert_int_equal(classify(offset, sent_ms + 4999), VERDICT_LIVE);
 	assert_int_equal(classify(offset, sent_ms + 5000), VERDICT_DEAD);
-	/* An audit hold overrides expiry and prevents erasure. */
-	assert_int_equal(apply_status(hold(BOB, true)), ST_OK);
-	assert_int_equal(classify(offset, sent_ms + 5000), VERDICT_HELD);
-	assert_int_equal(apply_status(erase(BOB)), ST_HELD);
-	assert_int_equal(apply_status(hold(BOB, false)), ST_OK);
-	assert_int_equal(classify(offset, sent_ms), VERDICT_LIVE);
 	/* A record becomes deletable once every device has acknowledged it. */
 	assert_int_equal(apply_status(OP_CMD(device_add, BOB)), ST_OK);
 	offset = apply_one(send_seq(2)).send.offset;
@@ -82,7 +78,6 @@ static void test_records_expire_by_ttl_or_ack_unless_held(void **state)
 	assert_int_equal(classify(offset, sent_ms), VERDICT_LIVE);
 	assert_int_equal(apply_status(cursor_to(BOB, 2, 2)), ST_OK);
 	assert_int_equal(classify(offset, sent_ms), VERDICT_DEAD);
-	assert_int_equal(apply_status(hold(UNKNOWN_ACCOUNT, true)), ST_NOT_FOUND);
 }
 
 static void test_trim_with_stale_retention_epoch_is_rejected(void **state)
@@ -93,9 +88,9 @@ static void test_trim_with_stale_retention_epoch_is_rejected(void **state)
 	(void)state;
 	add_users();
 	apply_one(send_seq(1));
+	trim = retain(RETAIN_TRIM, 0, n_records());
+	assert_int_equal(apply_status(hold_cmd(BOB, "case", true)), ST_OK);
 	n = n_records();
-	trim = retain(RETAIN_TRIM, 0, n);
-	assert_int_equal(apply_status(hold(BOB, true)), ST_OK);
 	assert_int_equal(apply_status(trim), ST_SETTLED);
 	assert_int_equal(store_trim_offset(fx->m.store), 0);
 	assert_int_equal(n_records(), n);
@@ -195,7 +190,6 @@ static void test_erased_account_rejects_new_commands(void **state)
 	assert_int_equal(classify(offset, 0), VERDICT_ERASED);
 	assert_int_equal(record_at(n_records() - 1).kind, RECORD_ERASE);
 	assert_int_equal(apply_status(erase(BOB)), ST_EXISTS);
-	assert_int_equal(apply_status(hold(BOB, true)), ST_NOT_FOUND);
 	assert_int_equal(apply_status(send_seq(2)), ST_UNKNOWN_RECIPIENT);
 	assert_int_equal(apply_status(send_after(3, 2)), ST_UNKNOWN_RECIPIENT); /* not ST_GAP */
 	/* A retry of a send from before the erasure is still acknowledged. */
@@ -206,6 +200,138 @@ static void test_erased_account_rejects_new_commands(void **state)
 	assert_int_equal(apply_status(OP_CMD(account_add, BOB)), ST_EXISTS);
 	assert_int_equal(query_account(BOB, 0).status, ST_NOT_FOUND);
 	assert_int_equal(query_account(BOB, 1).status, ST_DEVICE_REMOVED);
+}
+
+static void test_account_is_held_until_its_last_hold_is_released(void **state)
+{
+	(void)state;
+	assert_int_equal(apply_status(hold_cmd(BOB, "a", false)), ST_NOT_FOUND);
+	assert_int_equal(apply_status(hold_cmd(BOB, "a", true)), ST_OK);
+	assert_int_equal(apply_status(hold_cmd(BOB, "a", true)), ST_OK);
+	assert_int_equal(n_records(), 1); /* the retry has appended none */
+	assert_int_equal(apply_status(hold_cmd(BOB, "b", true)), ST_OK);
+	assert_int_equal(apply_status(hold_cmd(BOB, "a", false)), ST_OK);
+	assert_true(policy_holds(&fx->m, BOB) && !policy_holds(&fx->m, ALICE));
+	assert_int_equal(apply_status(hold_cmd(BOB, "b", false)), ST_OK);
+	assert_int_equal(policy_held_keys(&fx->m).len, 0);
+	assert_int_equal(RUN(account_list_holds, 0).holds.len, 0);
+}
+
+static void test_holds_are_limited(void **state)
+{
+	char name[16];
+
+	(void)state;
+	for (unsigned i = 0; i <= ACCOUNT_HOLDS_MAX; i++) {
+		snprintf(name, sizeof name, "%u", i);
+		assert_int_equal(apply_status(hold_cmd(BOB, name, true)),
+				 i < ACCOUNT_HOLDS_MAX ? ST_OK : ST_TOO_LARGE);
+	}
+	for (uint64_t i = 1; i <= HELD_KEYS_MAX; i++)
+		assert_int_equal(apply_status(hold_cmd(i * 0x9e3779b97f4a7c15 >> 2, "a", true)),
+				 i < HELD_KEYS_MAX ? ST_OK : ST_TOO_LARGE);
+	for (uint64_t i = 1; i <= HELD_KEYS_MAX; i++)
+		assert_int_equal(policy_holds(&fx->m, i * 0x9e3779b97f4a7c15 >> 2),
+				 i < HELD_KEYS_MAX);
+	assert_int_equal(apply_status(hold_cmd(BOB, "0", false)), ST_OK);
+}
+
+static bool is_due(struct erasure *erasure)
+{
+	unsigned n;
+
+	assert_int_equal(erasure_list_due(&fx->m, 0, erasure, 1, &n, NULL), 0);
+	return n;
+}
+
+static struct cmd outcome(const struct erasure *erasure, uint64_t held_key)
+{
+	return SYSTEM_CMD(RETAIN, .retain = { RETAIN_ERASURE, .key = erasure->key,
+					      .held_key = held_key, .end = erasure->offset });
+}
+
+static void test_deferred_erasure_is_due_again_when_the_hold_ends(void **state)
+{
+	struct erasure erasure, unused;
+
+	(void)state;
+	add_users();
+	assert_int_equal(apply_status(hold_cmd(ALICE, "case", true)), ST_OK);
+	assert_int_equal(apply_status(erase(BOB)), ST_OK);
+	checkpoint();
+	restart(true);
+	assert_true(is_due(&erasure));
+	assert_int_equal(apply_status(outcome(&erasure, ALICE)), ST_OK);
+	assert_int_equal(apply_status(outcome(&erasure, ALICE)), FSM_OBSOLETE);
+	assert_int_equal(record_at(n_records() - 1).kind, RECORD_ERASE_DEFERRED);
+	assert_false(is_due(&unused));
+	assert_int_equal(erasure_committed_end(&fx->m), 0);
+	assert_int_equal(apply_status(hold_cmd(ALICE, "case", false)), ST_OK);
+	assert_true(is_due(&erasure));
+	assert_int_equal(apply_status(outcome(&erasure, 0)), ST_OK);
+	assert_int_equal(apply_status(outcome(&erasure, 0)), FSM_OBSOLETE);
+	assert_int_equal(erasure_committed_end(&fx->m), n_records());
+	assert_false(is_due(&unused));
+}
+
+static void test_deletion_is_not_done_until_the_file_is_gone(void **state)
+{
+	uint64_t n;
+
+	(void)state;
+	add_users();
+	apply_one(send_seq(1));
+	n = n_records();
+	assert_int_equal(apply_status(retain(RETAIN_ROLL, 0, 0)), ST_OK);
+	checkpoint();
+	assert_true(store_deletions_done(fx->m.store, n));
+	store_request_compaction(fx->m.store, 0, n, 1);
+	assert_false(store_deletions_done(fx->m.store, n));
+	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n)), ST_OK);
+	store_hold(fx->m.store, true);
+	checkpoint();
+	assert_false(store_deletions_done(fx->m.store, n));
+	store_hold(fx->m.store, false);
+	checkpoint();
+	assert_true(store_deletions_done(fx->m.store, n));
+}
+
+static void test_permanent_record_can_be_proven_after_its_trim(void **state)
+{
+	struct tree_reader tree = store_tree_reader(fx->m.store);
+	struct audit_read_permanent_response res;
+	tlog_hash root, leaf;
+	struct audit_page page;
+	struct record record;
+	struct cursor pages;
+	const uint8_t *bytes;
+	size_t len;
+
+	(void)state;
+	add_users();
+	for (uint64_t i = 1; i <= 100; i++) {
+		apply_one(send_seq(i));
+		if (i == 40)
+			assert_int_equal(apply_status(hold_cmd(BOB, "case", true)), ST_OK);
+	}
+	assert_int_equal(apply_status(retain(RETAIN_ROLL, 0, 0)), ST_OK);
+	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n_records())), ST_OK);
+	assert_int_equal(record_at(n_records() - 1).seq, 1);
+	store_prune_leaves(fx->m.store, UINT64_MAX);
+	tree_read(&tree, 0, 0, leaf);
+	assert_true(tree.missing);
+
+	res = RUN(audit_read_permanent, .size = n_records());
+	pages = cursor_of(res.pages.data, res.pages.len);
+	bytes = cursor_lv(&pages, SIZE_MAX, &len);
+	assert_true(cursor_done(&pages));
+	assert_int_equal(audit_page_get(&page, bytes, len, NULL), 0);
+	assert_int_equal(audit_page_next(&page, &record), 1);
+	assert_true(record.kind == RECORD_HOLD && record.key == BOB && record.seq == 1);
+	record_leaf_hash(&record, leaf);
+	store_root(fx->m.store, root);
+	assert_true(tlog_verify_range(&leaf, record.offset, 1, n_records(), root, page.proof,
+				      page.n_proof));
 }
 
 static void test_roll_seals_the_active_segment(void **state)
@@ -307,12 +433,17 @@ static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **stat
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(records_expire_by_ttl_or_ack_unless_held),
+		T(records_expire_by_ttl_or_ack),
 		T(trim_with_stale_retention_epoch_is_rejected),
 		T(retry_after_trim_gets_the_original_ack),
 		T(devices_with_one_number_are_deduplicated_separately),
 		T(erased_account_rejects_new_commands),
 		T(expired_records_leave_the_inbox_but_stay_in_the_log),
+		T(account_is_held_until_its_last_hold_is_released),
+		T(holds_are_limited),
+		T(deferred_erasure_is_due_again_when_the_hold_ends),
+		T(deletion_is_not_done_until_the_file_is_gone),
+		T(permanent_record_can_be_proven_after_its_trim),
 		T(roll_seals_the_active_segment),
 		T(page_reports_oldest_record_after_trim),
 	};

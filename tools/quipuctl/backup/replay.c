@@ -2,6 +2,7 @@
  * the entries of all shards, so all stores are open at once, and share their caches. */
 #include "tools/quipuctl/backup/replay.h"
 #include "base/alloc.h"
+#include "consensus/fsm/policy.h"
 #include "consensus/fsm/restriction.h"
 #include "consensus/fsm/transfer.h"
 #include "consensus/raft/raft_group.h"
@@ -234,13 +235,14 @@ static bool describe_operation(struct restriction *item)
 {
 	struct decoded_operation d;
 	const struct removal_repeat_request *removal = (const void *)&d.request;
-	const struct account_hold_request *hold = (const void *)&d.request;
+	const struct account_hold_request *request = (const void *)&d.request;
+	struct hold hold;
 
 	if (services_decode(quipu_services, &d, item->command.data, item->command.len, NULL))
 		return false;
-	if (d.op == &account_hold_op)
-		snprintf(item->subject, sizeof item->subject, "%s",
-			 hold->held ? "hold" : "release of the hold");
+	if (d.op == &account_hold_op && hold_get(&hold, request->hold.data, request->hold.len))
+		snprintf(item->subject, sizeof item->subject, "%s %.48s on %016" PRIx64,
+			 hold.released ? "release of the hold" : "hold", hold.name, hold.account);
 	else if (d.op != &removal_repeat_op)
 		return false;
 	else if (removal->device)
@@ -252,14 +254,13 @@ static bool describe_operation(struct restriction *item)
 	return true;
 }
 
-/* Derives the key, the scope and a description (in `subject`) from the command alone, so that a
+/* Derives the key and a description (in `subject`) from the command alone, so that a
  * forged item cannot pose as another one. Returns false unless the command is a restriction. */
 static bool describe_command(struct restriction *item)
 {
 	struct system_cmd c;
 
 	item->key = 0;
-	item->all_shards = false;
 	if (!cmd_is_system(item->command.data, item->command.len))
 		return describe_operation(item);
 	if (system_cmd_decode(&c, item->command.data, item->command.len, NULL))
@@ -269,7 +270,6 @@ static bool describe_command(struct restriction *item)
 			 c.revoke.reinstate ? "reinstatement" : "revocation", c.revoke.name);
 		return true;
 	}
-	item->all_shards = true;
 	snprintf(item->subject, sizeof item->subject, "minimum retention of %" PRIu64 " s",
 		 c.retain.ttl_ms / 1000);
 	return c.type == SYSTEM_CMD_RETAIN && c.retain.op == RETAIN_MINIMUM;
@@ -283,16 +283,14 @@ static int repeat_restriction(struct replay *r, const struct restriction *item,
 	struct restriction described = *item;
 	struct fsm *owner;
 
-	if (!describe_command(&described) || described.key != item->key ||
-	    described.all_shards != item->all_shards)
+	if (!describe_command(&described) || described.key != item->key)
 		return err_set(e, ERR_CORRUPT, "its command is not such a restriction");
 	owner = item->key ? find_owner(r, item->key) : r->shards;
 	if (!owner)
 		return err_set(e, ERR_CORRUPT, "no shard serves the account");
 	restriction_append(owner, item);
-	for (struct fsm *m = r->shards; m < r->shards + r->n_shards; m++)
-		if ((m == owner || item->all_shards) && apply_command(r, m, item->command, e))
-			return e->code;
+	if (apply_command(r, owner, item->command, e))
+		return e->code;
 	if (r->results[0].status == FSM_OK)
 		restriction_put(repeated, &described);
 	return 0;
@@ -402,6 +400,20 @@ static int check_listed(struct replay *r, struct bytes restored, struct err *e)
 	return 0;
 }
 
+/* The restored shards must not delete held records before the policy has been distributed. */
+static int copy_policy(struct replay *r, struct err *e)
+{
+	struct buf command = BUF_INIT;
+	int rv = 0;
+
+	policy_encode_command(r->shards, &command);
+	for (struct fsm *m = r->shards + 1; !rv && m < r->shards + r->n_shards; m++)
+		if (policy_status(m).version < policy_status(r->shards).version)
+			rv = apply_command(r, m, buf_bytes(&command), e);
+	buf_release(&command);
+	return rv ? err_wrap(e, "cannot copy the retention policy") : 0;
+}
+
 int replay_restrictions(struct replay *r, struct bytes list, struct buf *repeated, struct err *e)
 {
 	struct buf restored = BUF_INIT, candidates = BUF_INIT;
@@ -424,7 +436,7 @@ int replay_restrictions(struct replay *r, struct bytes list, struct buf *repeate
 				      missing[i].item.subject, missing[i].item.key);
 	buf_release(&candidates);
 	buf_release(&restored);
-	return rv;
+	return rv ? rv : copy_policy(r, e);
 }
 
 uint64_t replay_history(struct replay *r)
@@ -458,11 +470,8 @@ int replay_export(struct replay *r, uint32_t shard, struct snap_manifest *manife
 	struct disk *disk = r->config.disk;
 	struct fsm *m = &r->shards[shard];
 	char dir[32], exported[96], input[96], state[96];
-	/* Retention removes erased content only from sealed segments. */
-	int rv = m->erased ? store_roll(m->store, e) : 0;
+	int rv = checkpoint(r, m, e);
 
-	if (!rv)
-		rv = checkpoint(r, m, e);
 	if (!rv)
 		rv = snap_export(m->store, manifest, e);
 	close_shard(m);

@@ -94,7 +94,7 @@ static const struct cli_command command_table[] = {
 	  RUN(ctl_retention_status),
 	  .description = "\"oldest\" is the offset of the first record that is still stored. "
 			 "\"live_%\" is the share of the content that must still be kept, and "
-			 "\"held_MiB\" is content under an audit hold. \"waiting\" counts the "
+			 "\"held_MiB\" is content under a legal hold. \"waiting\" counts the "
 			 "segment files that await compaction, and \"pending_delete\" the "
 			 "files that await deletion.",
 	  .example = "quipuctl retention status" },

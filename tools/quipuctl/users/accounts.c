@@ -1,4 +1,5 @@
 /* The quipuctl commands that manage accounts, devices and tokens. */
+#include "base/timestamp.h"
 #include "gateway/auth/token.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/common/module.h"
@@ -10,6 +11,7 @@
 static struct options {
 	uint64_t ttl_s;
 	bool permanent, lost;
+	const char *hold_name;
 } opt;
 
 static int ctl_account_show(struct ctl *c)
@@ -80,10 +82,59 @@ static int ctl_account_hold(struct ctl *c)
 		return CTL_USAGE;
 	on = !strcmp(c->args[1], "on");
 	return ctl_execute(c,
-			   json_pack("{s:s,s:o,s:b}", "command", "account-hold", "account",
-				     ctl_account_json(id), "on", on),
-			   on ? "placed the account on hold; its records will not be deleted" :
-				"released the hold");
+			   json_pack("{s:s,s:o,s:b,s:s*,s:s*}", "command", "account-hold",
+				     "account", ctl_account_json(id), "on", on, "name",
+				     opt.hold_name, "reason", c->reason),
+			   on ? "placed the hold in all shards" : "released the hold");
+}
+
+/* Appends the holds of all pages to `holds`. */
+static int fetch_holds(struct ctl *c, json_t *holds)
+{
+	json_t *first = NULL, *page;
+
+	do {
+		int rv = ctl_call(
+			c, json_pack("{s:s,s:o*}", "command", "account-holds", "first", first),
+			&page);
+
+		if (rv)
+			return rv;
+		json_array_extend(holds, json_object_get(page, "holds"));
+		first = json_incref(json_object_get(page, "next"));
+		json_decref(page);
+	} while (first);
+	return CTL_OK;
+}
+
+static void print_holds(const json_t *holds)
+{
+	char placed[TIMESTAMP_SIZE];
+	struct table t;
+	json_t *hold;
+	size_t i;
+
+	table_init(&t, "account name placed reason");
+	json_array_foreach(holds, i, hold) {
+		table_cell(&t, "%s", ctl_string(hold, "account"));
+		table_cell(&t, "%s", ctl_string(hold, "name"));
+		table_cell(&t, "%s", timestamp_format(placed, ctl_uint(hold, "placed_ms")));
+		table_cell(&t, "%s", ctl_string(hold, "reason"));
+	}
+	table_print(&t, stdout);
+}
+
+static int ctl_account_holds(struct ctl *c)
+{
+	json_t *holds = json_array();
+	int rv = fetch_holds(c, holds);
+
+	if (!rv && c->json)
+		return ctl_print_json(json_pack("{s:o}", "holds", holds));
+	if (!rv)
+		print_holds(holds);
+	json_decref(holds);
+	return rv;
 }
 
 /* --lost accepts any ID, so a typing error would otherwise look like a success. */
@@ -101,7 +152,8 @@ static bool print_if_unknown(const json_t *o)
 static void print_erased(const json_t *o)
 {
 	if (!print_if_unknown(o))
-		puts("erased the account; its records will be deleted in the background");
+		puts("erased the account; its messages and files will be deleted in the background, "
+		     "except while a hold keeps them");
 }
 
 static int ctl_account_erase(struct ctl *c)
@@ -179,6 +231,8 @@ static int ctl_token(struct ctl *c)
 static const struct cli_option option_table[] = {
 	{ "ttl", 't', "SECONDS", "Lifetime of the token (default: 600).",
 	  CLI_NUMBER(struct options, ttl_s, 1, TOKEN_TTL_MAX_S) },
+	{ "name", 0, "NAME", "Name of the hold, such as a case number (default: default).",
+	  CLI_STRING(struct options, hold_name) },
 	{ "permanent", 0, NULL, "Confirm that the erasure cannot be undone (required).",
 	  CLI_FLAG(struct options, permanent) },
 	{ "lost", 0, NULL,
@@ -198,16 +252,21 @@ static const struct cli_command command_table[] = {
 	  .description = "The records in an inbox are numbered from 1. \"oldest\" and \"end\" "
 			 "delimit those that are still stored.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl account show 1f0c6a52d93be470" },
-	{ "account hold", "ACCOUNT on|off", "Place or release an audit hold on an account",
-	  RUN(ctl_account_hold),
-	  .description = "While the hold is in place, none of the account's records are "
-			 "deleted, even after they expire. \"on\" places the hold, and \"off\" "
-			 "releases it.\n" ABOUT_ACCOUNT,
-	  .example = "quipuctl account hold 1f0c6a52d93be470 on" },
+	{ "account hold", "ACCOUNT on|off", "Place or release a legal hold on an account",
+	  RUN(ctl_account_hold), .options = "name",
+	  .description =
+		  "A hold keeps what the account has received, sent and uploaded, even after "
+		  "it has expired or been erased. \"on\" places the hold and stores --reason "
+		  "with it, and \"off\" releases it. An account can have several holds with "
+		  "different names.\n" ABOUT_ACCOUNT,
+	  .example =
+		  "quipuctl account hold 1f0c6a52d93be470 on --name case-4711 --reason 'Court order'" },
+	{ "account holds", "", "List the legal holds", RUN(ctl_account_holds),
+	  .example = "quipuctl account holds" },
 	{ "account erase", "ACCOUNT", "Permanently delete an account's devices and inbox",
 	  RUN(ctl_account_erase), .options = "permanent lost",
 	  .description = "Requires --permanent. The account's stored messages are deleted in "
-			 "the background.\n" ABOUT_ACCOUNT,
+			 "the background. A hold defers that until it is released.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl account erase 1f0c6a52d93be470 --permanent" },
 	{ "token", "ACCOUNT DEVICE", "Issue an access token for a device", RUN(ctl_token),
 	  .options = "ttl",
