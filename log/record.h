@@ -30,6 +30,9 @@ enum record_flags {
 	RECORD_HAS_SOURCE = 2, /* A copy of another record, such as a group message. */
 	/* Repeats a record of another shard because its key has moved. It is not a new event. */
 	RECORD_MOVED = 4,
+	/* With RECORD_MOVED: the payload was deleted before the move, so the reason is not in this
+	 * shard's log. Unlike RECORD_REDACTED, this flag is part of the Merkle leaf. */
+	RECORD_MOVED_REDACTED = 8,
 };
 
 struct record {
@@ -64,9 +67,11 @@ struct record {
 	const uint8_t *content_hash;
 };
 
-/* Sets RECORD_MOVED on a record of `shard`, unless the record has moved before. */
+/* Turns a record of `shard` into the copy that a slot move appends to another shard. */
 static inline void record_mark_moved(struct record *r, uint32_t shard)
 {
+	if (r->flags & RECORD_REDACTED)
+		r->flags |= RECORD_MOVED_REDACTED;
 	if (r->flags & RECORD_MOVED)
 		return;
 	r->flags |= RECORD_MOVED;

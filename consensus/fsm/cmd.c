@@ -59,6 +59,8 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 		buf_varint(out, r->base);
 		buf_varint(out, r->end);
 		buf_varint(out, r->epoch);
+		if (r->op == RETAIN_TRIM)
+			buf_varint(out, r->newest_ms);
 		if (r->op == RETAIN_DEAD || r->op == RETAIN_COMPACT)
 			buf_varint(out, r->gen);
 		if (r->op == RETAIN_DEAD) {
@@ -140,6 +142,8 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 		r->base = cursor_varint_max(in, U53_MAX);
 		r->end = cursor_varint_max(in, U53_MAX);
 		r->epoch = cursor_varint_max(in, U53_MAX);
+		if (r->op == RETAIN_TRIM)
+			r->newest_ms = cursor_varint_max(in, U53_MAX);
 		if (r->op == RETAIN_DEAD || r->op == RETAIN_COMPACT)
 			r->gen = (uint32_t)cursor_varint_max(in, INT32_MAX);
 		if (r->op == RETAIN_DEAD) {

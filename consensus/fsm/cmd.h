@@ -97,6 +97,7 @@ struct cmd_retain {
 	unsigned op;	      /* enum retain_op */
 	uint64_t base, end;   /* the segment holds offsets [base, end) */
 	uint64_t epoch;	      /* epoch of the retention policy that the scan used */
+	uint64_t newest_ms;   /* RETAIN_TRIM: the latest Unix time of the segment's records */
 	uint32_t gen, block;  /* the segment's next generation; index of the bitmap block */
 	const uint8_t *bytes; /* the bitmap block or the summaries */
 	uint32_t bytes_len;

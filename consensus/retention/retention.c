@@ -399,6 +399,8 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 	enum retain_verdict v = m->ops->retention->classify(m, record, scan->expiry_ms,
 							    scan->ttl_ms);
 
+	if (record->time_ms > scan->cmd.retain.newest_ms)
+		scan->cmd.retain.newest_ms = record->time_ms;
 	scan->content_bytes += record->content_bytes;
 	switch (v) {
 	case VERDICT_HELD:
