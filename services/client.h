@@ -16,7 +16,7 @@ struct service_call {
 	void (*cb)(struct service_call *call, int status, const struct fsm_result *r);
 	void *arg;
 	uint32_t shard;	       /* set to the shard to which the request was sent */
-	struct shard_call raw; /* private, except for its fields `trace` and `deferral` */
+	struct shard_call raw; /* private, except for `trace`, `deferral` and `replica` */
 	struct op_call op;     /* private */
 };
 

@@ -10,6 +10,7 @@ enum service_event {
 	EVENT_PUSH_REQUEUED = 1 << 3,	    /* dead letters were queued for another attempt */
 	EVENT_ORIGIN_QUEUE = 1 << 4,	    /* the queue of the CDN origin changed */
 	EVENT_CHECKPOINT = 1 << 5,	    /* a signed checkpoint was stored */
+	EVENT_RENEWAL_DUE = 1 << 14,	    /* a signed cut needs a new checkpoint */
 	EVENT_DEVICE_ADDED = 1 << 6,	    /* may end subscriptions; needs fsm_raise() */
 	EVENT_KEYLOG_QUEUED = 1 << 8,	    /* a label waits for the key log */
 	EVENT_KEYLOG_GREW = 1 << 13,	    /* an entry was appended to the key log */

@@ -48,8 +48,9 @@ bool rpc_is_permitted(const struct node *n, uint64_t peer, bool is_query,
 							  cursor_left(request)));
 }
 
-static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query)
+static void serve(struct node *n, uint64_t peer, struct cursor *c, enum peer_message_type type)
 {
+	bool is_query = type != MSG_PROPOSE;
 	struct waiter w = { .respond = rpc_respond,
 			    .peer = (uint32_t)peer,
 			    .connection = node_peer(n, peer)->connection,
@@ -65,7 +66,7 @@ static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query
 	else if (!is_query && !c->bad && s && term < s->term)
 		rv = ERR_NOT_LEADER;
 	else if (!c->bad && s && cursor_left(c) <= CMD_MAX)
-		rv = is_query ? shard_query(s, c->p, cursor_left(c), &w) :
+		rv = is_query ? shard_query(s, c->p, cursor_left(c), &w, type == MSG_QUERY) :
 				shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
 	if (rv)
 		rpc_respond(n, &w, rv, NULL);
@@ -76,16 +77,22 @@ static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query
 
 static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 {
-	serve(arg, peer, c, false);
+	serve(arg, peer, c, MSG_PROPOSE);
 }
 
 static void on_query(void *arg, uint64_t peer, struct cursor *c)
 {
-	serve(arg, peer, c, true);
+	serve(arg, peer, c, MSG_QUERY);
+}
+
+static void on_replica_query(void *arg, uint64_t peer, struct cursor *c)
+{
+	serve(arg, peer, c, MSG_REPLICA_QUERY);
 }
 
 void rpc_server_register(struct node *n)
 {
 	node_register_worker_message(n, MSG_PROPOSE, WORKER_ROLES, on_propose, n);
 	node_register_worker_message(n, MSG_QUERY, WORKER_ROLES, on_query, n);
+	node_register_worker_message(n, MSG_REPLICA_QUERY, WORKER_ROLES, on_replica_query, n);
 }

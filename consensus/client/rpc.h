@@ -4,6 +4,7 @@
  * Peer messages, little-endian, after the type byte:
  *   PROPOSE  request ID u64, shard u32, term u64, enum deferral u8, command
  *   QUERY    request ID u64, shard u32, query
+ *   REPLICA_QUERY  like QUERY, but for the recipient's replica, whether it leads or follows
  *   RESULT   request ID u64, status i32, result if the status is 0
  *
  * The client chooses the IDs. When a connection is lost, its commands fail with

@@ -143,6 +143,13 @@ static void shard_call_defer(struct node *n, struct shard_call *c, int status)
 	node_client(n)->done_tail = &cp->next;
 }
 
+/* The outcome of a query for one replica shows nothing about the leader. */
+static int track_outage(struct node *n, struct shard_call *c, int status)
+{
+	return c->replica ? status :
+			    leader_cache_track_outage(node_shard(n, call_priv(c)->shard), status);
+}
+
 static void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r)
 {
 	if (r->status == FSM_MOVED) {
@@ -152,7 +159,7 @@ static void shard_call_complete(struct node *n, struct shard_call *c, const stru
 		return;
 	}
 	end_span(c, NULL);
-	leader_cache_track_outage(node_shard(n, call_priv(c)->shard), 0);
+	track_outage(n, c, 0);
 	node_client(n)->calls--;
 	c->cb(c, 0, r);
 }
@@ -186,10 +193,7 @@ static bool on_poll(void *arg)
 			node_client(n)->done_tail = &node_client(n)->done_head;
 		progress = true;
 		node_client(n)->calls--;
-		c->cb(c,
-		      leader_cache_track_outage(node_shard(n, call_priv(c)->shard),
-						call_priv(c)->status),
-		      NULL);
+		c->cb(c, track_outage(n, c, call_priv(c)->status), NULL);
 	}
 	return progress;
 }
@@ -208,7 +212,8 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 	call = entry->call;
 	if (!entry->is_query && call->deferral == DEFER_NEVER)
 		metric_observe_us(M_STAGE_FORWARD, clock_us(node_env(n)->clock) - entry->sent_us);
-	leader_cache_on_status(n, entry->shard, entry->route.leader, status);
+	if (!call->replica)
+		leader_cache_on_status(n, entry->shard, entry->route.leader, status);
 	release_slot(n, call);
 	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), NULL))
 		status = ERR_UNKNOWN_OUTCOME;
@@ -247,7 +252,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	for (uint32_t i = 0; i < client->forwarded.used; i++) {
 		struct forwarded_call *entry = &client->forwarded.slots[i];
 
-		if (entry->call &&
+		if (entry->call && !entry->call->replica &&
 		    leader_cache_should_abandon(node_shard(arg, entry->shard), entry->route))
 			abandon_call(arg, entry);
 	}
@@ -270,11 +275,13 @@ static struct shard *begin_call(struct node *n, uint32_t shard, struct shard_cal
 	return node_shard(n, shard);
 }
 
-static int forward_to_leader(struct shard *s, uint8_t type, const void *request, size_t len,
-			     struct shard_call *c)
+static int forward_call(struct shard *s, uint8_t type, const void *request, size_t len,
+			struct shard_call *c)
 {
 	struct node *n = s->node;
-	struct route route = leader_cache_route(s);
+	struct route route = type == MSG_REPLICA_QUERY ?
+				     (struct route){ .peer = c->replica, .leader = c->replica } :
+				     leader_cache_route(s);
 	uint64_t term;
 	struct buf *msg;
 	int rv;
@@ -282,7 +289,7 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	if (!route.peer)
 		return ERR_NOT_LEADER;
 	call_priv(c)->id = call_table_add(&node_client(n)->forwarded, c, s->id, route,
-					  type == MSG_QUERY, clock_us(node_env(n)->clock),
+					  type != MSG_PROPOSE, clock_us(node_env(n)->clock),
 					  &call_priv(c)->remote);
 	msg = proxy_message_begin(n, route, type);
 	buf_u64(msg, call_priv(c)->id);
@@ -332,7 +339,7 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 			&(struct waiter){ on_local_result, .call = c, .deferral = c->deferral },
 			&call_priv(c)->span.context);
 	else
-		rv = forward_to_leader(s, MSG_PROPOSE, cmd, len, c);
+		rv = forward_call(s, MSG_PROPOSE, cmd, len, c);
 	if (rv)
 		shard_call_defer(n, c, rv);
 }
@@ -371,10 +378,11 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 		return;
 	if (needs_higher_level(n, query, len))
 		rv = ERR_BUSY;
-	else if (s->role == RAFT_GROUP_LEADER)
-		rv = shard_query(s, query, len, &(struct waiter){ on_local_result, .call = c });
+	else if (c->replica ? c->replica == node_id(n) : s->role == RAFT_GROUP_LEADER)
+		rv = shard_query(s, query, len, &(struct waiter){ on_local_result, .call = c },
+				 !c->replica);
 	else
-		rv = forward_to_leader(s, MSG_QUERY, query, len, c);
+		rv = forward_call(s, c->replica ? MSG_REPLICA_QUERY : MSG_QUERY, query, len, c);
 	if (rv)
 		shard_call_defer(n, c, rv);
 }

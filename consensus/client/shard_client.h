@@ -59,6 +59,7 @@ struct shard_call {
 	void *arg;
 	struct trace_context trace; /* the parent of the attempt's span, or zero */
 	enum deferral deferral;	    /* does not change the order of commands */
+	uint16_t replica;	    /* see shard_client_query() */
 	void *priv[10];		    /* used by the client */
 };
 
@@ -71,7 +72,10 @@ struct buf *shard_client_request_buffer(struct shard_client *client);
 void shard_client_propose(struct shard_client *client, uint32_t shard, const void *cmd, size_t len,
 			  struct shard_call *call);
 
-/* Runs a linearizable query: it observes every command acknowledged before this call. */
+/* Runs a linearizable query: it observes every command acknowledged before this call.
+ *
+ * If call->replica is not 0, the query reads the replica on that node instead, which may be behind.
+ * The client of a relay does not support that. */
 void shard_client_query(struct shard_client *client, uint32_t shard, const void *query, size_t len,
 			struct shard_call *call);
 

@@ -114,15 +114,16 @@ bool shard_serve_queries(struct shard *s)
 	return cost > 0;
 }
 
-int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w)
+int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w,
+		bool linearizable)
 {
 	struct pending_query *rw;
 
 	if (!len)
 		return ERR_FORMAT;
 	if (!shard_is_healthy(s))
-		return s->absent ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
-	if (s->role != RAFT_GROUP_LEADER)
+		return s->absent && linearizable ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
+	if (linearizable && s->role != RAFT_GROUP_LEADER)
 		return ERR_NOT_LEADER;
 	rw = xcalloc(1, sizeof *rw + len);
 	rw->shard = s;
@@ -134,6 +135,11 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 	rw->read.arg = rw;
 	list_append(&queries_of(s)->all, &rw->link);
 	s->pending_reads++;
+	if (!linearizable) {
+		list_append(&queries_of(s)->confirmed, &rw->confirmed);
+		shard_schedule(s);
+		return 0;
+	}
 	rw->read.wanted_index = proposal_prepare_read(s);
 	raft_group_read_index(s->group, &rw->read);
 	return 0;

@@ -5,8 +5,10 @@
 
 #include "consensus/shard/shard.h"
 
-/* Starts a linearizable query. Returns as shard_propose() does. */
-int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w);
+/* Starts a query. Unless it is `linearizable`, it reads the applied state without a confirmation,
+ * also on a follower. Returns as shard_propose() does. */
+int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w,
+		bool linearizable);
 
 /* Executes confirmed queries, up to SHARD_ROUND_READ_MAX. Returns false if there were none. */
 bool shard_serve_queries(struct shard *s);

@@ -11,6 +11,7 @@ enum peer_message_type {
 	MSG_PROPOSE = 16,
 	MSG_QUERY = 17,
 	MSG_RESULT = 18,
+	MSG_REPLICA_QUERY = 30,
 	/* leader/stream.h */
 	MSG_SUB = 19,
 	MSG_CREDIT = 20,

@@ -2866,6 +2866,44 @@ paths:
           $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
+  /v1/audit/signed-cut:
+    post:
+      summary: Get the signed size and root of every shard, and make each sign a new checkpoint
+      description: Repeating this request returns a later cut.
+      operationId: postAuditSignedCut
+      security:
+      - auditor: []
+      parameters: []
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            text/plain:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/audit/{shard}/checkpoint:
     get:
       summary: Get the latest signed checkpoint
@@ -3272,6 +3310,13 @@ paths:
           type: integer
           minimum: 0
           maximum: 4294967295
+      - name: node
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
       responses:
         '200':
           description: Success
@@ -3341,6 +3386,13 @@ paths:
           minimum: 0
           maximum: 4294967295
         example: 1
+      - name: node
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
       responses:
         '200':
           description: Success
@@ -8282,12 +8334,15 @@ components:
           type: integer
           minimum: 0
           maximum: 9007199254740991
+        renewing:
+          type: boolean
       required:
       - shard
       - start
       - end
       - signed
       - lamport
+      - renewing
     Contact:
       type: object
       properties:

@@ -56,7 +56,7 @@ samples:
   xwing: eHdpbmcga2V5
 
 shapes:
-  ShardBounds: {shard: u32, start: u53, end: u53, signed: u53, lamport: u53}
+  ShardBounds: {shard: u32, start: u53, end: u53, signed: u53, lamport: u53, renewing: bool}
   Contact: {account: id, accepted: bool, blocked: bool, "since?": u32}
   Token: {account: id, device: u32, token: text, expires_in: u32, "seal?": bytes}
   Prekeys: {onetime: u32, kem: u32, onetime_id: u32, kem_id: u32, signed: {"*": u32}, last_resort: u32}
@@ -351,6 +351,11 @@ routes:
     retry: Returns a later cut
     response: {cluster: text, epoch: u32, lamport: u53, shards: [ShardBounds]}
     errors: [disk-full]
+  POST /v1/audit/signed-cut:
+    summary: Get the signed size and root of every shard, and make each sign a new checkpoint
+    retry: Returns a later cut
+    type: text/plain
+    errors: [disk-full]
   GET /v1/audit/{shard}/checkpoint:
     summary: Get the latest signed checkpoint
     type: text/plain
@@ -382,13 +387,13 @@ routes:
     errors: [deleted]
   GET /v1/audit/{shard}/records:
     summary: Get a page of records, with a range proof if `size` is given
-    query: {from: u53, size: u53, count: u32}
+    query: {from: u53, size: u53, count: u32, node: u32}
     query_example: {from: 0}
     type: application/octet-stream
     errors: [deleted]
   GET /v1/audit/{shard}/hashes:
     summary: Get the hashes of consecutive subtrees of 2^level records
-    query: {level: u32, from: u53, count: u32}
+    query: {level: u32, from: u53, count: u32, node: u32}
     query_example: {level: 0, from: 0, count: 1}
     type: application/octet-stream
     errors: [deleted]

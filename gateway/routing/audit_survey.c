@@ -1,12 +1,14 @@
 /* Reads the state of the signed message log for the audit API and the admin commands. Such a survey
  * is a batch of queries to all shards. For a cut or a health check, a second batch follows to the
- * shards that are behind. A cut ends with a check that no shard has been added. */
+ * shards that are behind, and for a signed cut to all. Both kinds of cut end with a check that no
+ * shard has been added. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
 #include "base/server/conf.h"
 #include "gateway/routing/audit_survey.h"
 #include "services/audit/audit.h"
+#include "services/audit/cut.h"
 #include "services/witness/witness.h"
 
 #include <stdlib.h>
@@ -47,6 +49,17 @@ static void close_shard(struct shard_batch *batch, uint32_t shard)
 
 	if (shard < s->n_shards && s->shards[shard].lamport != s->lamport)
 		shard_batch_call(batch, audit_raise_clock(&req, on_closed));
+}
+
+static void renew_checkpoint(struct shard_batch *batch, uint32_t shard)
+{
+	if (shard < survey_of(batch)->n_shards)
+		shard_batch_call(batch, audit_renew_checkpoint(NULL, NULL));
+}
+
+static void on_renewal(struct shard_batch *batch, int status)
+{
+	record_outcome(survey_of(batch), status);
 }
 
 static void on_count(void *batch, const struct audit_read_bounds_response *res)
@@ -100,11 +113,15 @@ static void read_pending_record(struct shard_batch *batch, uint32_t shard)
 static void start_second_batch(struct shard_batch *batch)
 {
 	static const struct shard_batch_ops cut = { close_shard, .done = check_shard_count };
+	static const struct shard_batch_ops renew = { renew_checkpoint, on_renewal,
+						      check_shard_count };
 	static const struct shard_batch_ops health = { read_pending_record, .done = finish };
 	struct audit_survey *s = survey_of(batch);
 
 	if (s->kind == AUDIT_SURVEY_CUT && !s->error)
 		shard_batch_start(batch, &cut, s->router);
+	else if (s->kind == AUDIT_SURVEY_SIGNED_CUT && !s->error)
+		shard_batch_start(batch, &renew, s->router);
 	else if (s->kind == AUDIT_SURVEY_HEALTH)
 		shard_batch_start(batch, &health, s->router);
 	else
@@ -160,12 +177,21 @@ static void record_bounds(struct audit_survey *s, int status, const struct audit
 	state->end = log->end;
 	state->signed_size = log->signed_size;
 	state->lamport = log->lamport;
+	state->renewing = log->renewing;
 	s->lamport = max_u64(s->lamport, log->lamport);
 }
 
 static void on_bounds(void *batch, const struct audit_read_bounds_response *res)
 {
 	record_bounds(survey_of(batch), res->status, &res->log);
+}
+
+static void on_root(void *batch, const struct audit_read_root_response *res)
+{
+	struct audit_survey *s = survey_of(batch);
+
+	record_bounds(s, res->status, &res->log);
+	memcpy(s->shards[s->batch.shard].root, res->root, SHA256_LEN);
 }
 
 static void on_head(void *batch, const struct audit_read_head_response *res)
@@ -186,6 +212,8 @@ static void read_state(struct shard_batch *batch, uint32_t shard)
 	(void)shard;
 	if (s->kind == AUDIT_SURVEY_TRUST || s->kind == AUDIT_SURVEY_HEALTH)
 		shard_batch_call(batch, audit_read_head(NULL, on_head));
+	else if (s->kind == AUDIT_SURVEY_SIGNED_CUT)
+		shard_batch_call(batch, audit_read_root(NULL, on_root));
 	else
 		shard_batch_call(batch, audit_read_bounds(NULL, on_bounds));
 }
@@ -194,6 +222,7 @@ void audit_survey_start(struct audit_survey *s)
 {
 	static const struct shard_batch_ops ops = { read_state, .done = start_second_batch };
 
+	s->started_ms = clock_wall_ms(s->router->clock);
 	s->n_shards = shard_client_shard_count(s->router->shards);
 	s->shards = xcalloc(s->n_shards, sizeof *s->shards);
 	shard_batch_start(&s->batch, &ops, s->router);
@@ -240,4 +269,21 @@ void audit_survey_put_trust(struct buf *out, const struct audit_survey *s, const
 		trust.witnesses[i] = witnesses.witness[i].key;
 	msglog_trust_put(out, &trust);
 	msglog_trust_release(&trust);
+}
+
+void audit_survey_put_cut(struct buf *out, const struct audit_survey *s, const struct conf *conf,
+			  const struct sign_key *log_key)
+{
+	struct audit_cut cut = { .epoch = shard_client_epoch(s->router->shards),
+				 .time_s = s->started_ms / 1000,
+				 .n_shards = s->n_shards,
+				 .shards = xcalloc(s->n_shards, sizeof *cut.shards) };
+
+	conf_cluster_id(conf, cut.cluster);
+	for (uint32_t i = 0; i < s->n_shards; i++) {
+		cut.shards[i].size = s->shards[i].end;
+		memcpy(cut.shards[i].root, s->shards[i].root, SHA256_LEN);
+	}
+	audit_cut_put(out, &cut, log_key);
+	audit_cut_release(&cut);
 }

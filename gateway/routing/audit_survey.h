@@ -7,11 +7,14 @@
 #include "gateway/routing/shard_batch.h"
 
 struct conf;
+struct sign_key;
 
 enum audit_survey_kind {
 	AUDIT_SURVEY_BOUNDS,
 	/* Then raises the Lamport clock of each shard to the highest one (AUDIT_CLOSE). */
 	AUDIT_SURVEY_CUT,
+	/* Reads the bounds and the roots, and then asks each shard for a new checkpoint. */
+	AUDIT_SURVEY_SIGNED_CUT,
 	/* Reads the bounds and the signer sets. */
 	AUDIT_SURVEY_TRUST,
 	/* Also verifies the cosignatures, and finds the oldest unverifiable record. */
@@ -21,6 +24,8 @@ enum audit_survey_kind {
 struct audit_shard_state {
 	bool responded; /* if false, the other fields are meaningless */
 	uint64_t start, end, signed_size, lamport;
+	bool renewing;
+	tlog_hash root; /* of the records before `end`; set by AUDIT_SURVEY_SIGNED_CUT */
 	/* Set by AUDIT_SURVEY_TRUST and AUDIT_SURVEY_HEALTH. */
 	bool has_head, has_witnessed;
 	struct msglog_signers signers;
@@ -44,7 +49,8 @@ struct audit_survey {
 	int error; /* of the first shard call that failed */
 	uint32_t n_shards;
 	struct audit_shard_state *shards;
-	uint64_t lamport; /* the highest clock */
+	uint64_t lamport;    /* the highest clock */
+	uint64_t started_ms; /* Unix time */
 
 	struct shard_batch batch; /* private */
 };
@@ -61,5 +67,9 @@ int audit_survey_check_heads(const struct audit_survey *survey, struct err *e);
 /* Appends a trust file that pins those sets. `log_key` is the cluster's public log key. */
 void audit_survey_put_trust(struct buf *out, const struct audit_survey *survey,
 			    const struct conf *conf, const uint8_t *log_key);
+
+/* Appends the signed cut (services/audit/cut.h) of a successful AUDIT_SURVEY_SIGNED_CUT. */
+void audit_survey_put_cut(struct buf *out, const struct audit_survey *survey,
+			  const struct conf *conf, const struct sign_key *log_key);
 
 #endif

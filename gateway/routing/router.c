@@ -91,6 +91,7 @@ struct router_call *router_alloc(struct router *r)
 	c->call.arg = c;
 	c->call.raw.trace.span_id = 0;
 	c->call.raw.deferral = DEFER_NEVER;
+	c->call.raw.replica = 0;
 	c->router = r;
 	c->cb = router_complete;
 	c->shard = ROUTER_BY_KEY;

@@ -49,16 +49,18 @@ struct audit_state audit_get_state(struct fsm *m)
 	state.signers_version = cursor_u64(&row);
 	state.size = cursor_u64(&row);
 	state.witnessed_size = cursor_u64(&row);
+	state.renewing = cursor_u8(&row);
 	return state;
 }
 
 static void put_state(struct fsm *m, const struct audit_state *state)
 {
-	uint8_t *row = row_put(m->store, T_CHECKPOINT, "head", 4, 24);
+	uint8_t *row = row_put(m->store, T_CHECKPOINT, "head", 4, 25);
 
 	put_u64(row, state->signers_version);
 	put_u64(row + 8, state->size);
 	put_u64(row + 16, state->witnessed_size);
+	row[24] = state->renewing;
 }
 
 struct cursor audit_get_checkpoint(struct fsm *m)
@@ -94,6 +96,23 @@ bool audit_compute_root(struct fsm *m, uint64_t size, tlog_hash root)
 	else
 		sha256("", 0, root);
 	return !tree.missing;
+}
+
+static bool copy_time(void *time_ms, const struct record *r)
+{
+	*(uint64_t *)time_ms = r->time_ms;
+	return false;
+}
+
+bool audit_limit_time(struct fsm *m, uint64_t size, uint64_t *time_ms)
+{
+	uint64_t next_ms = *time_ms;
+	struct err e;
+
+	if (size < log_size(m) && store_read(m->store, size, 1, copy_time, &next_ms, &e))
+		return false;
+	*time_ms = min_u64(*time_ms, next_ms);
+	return true;
 }
 
 /* ---- Commands ---------------------------------------------------------------------------- */
@@ -149,6 +168,7 @@ OP_HANDLER(audit_store_checkpoint)
 	if (status)
 		return status;
 	state.size = c.size;
+	state.renewing = false;
 	put_state(m, &state);
 	put_row(m, "checkpoint", 10, req->checkpoint);
 	if (req->hash_retention_ms && m->expiry_ms > req->hash_retention_ms)
@@ -181,13 +201,29 @@ OP_HANDLER(audit_raise_clock)
 	return ST_OK;
 }
 
+OP_HANDLER(audit_renew_checkpoint)
+{
+	struct audit_state state = audit_get_state(m);
+
+	/* A shard without a checkpoint is about to sign its first one. */
+	if (state.signers_version) {
+		state.renewing = true;
+		put_state(m, &state);
+		m->events |= EVENT_RENEWAL_DUE;
+	}
+	return ST_OK;
+}
+
 /* ---- Queries ----------------------------------------------------------------------------- */
 
 static struct audit_bounds log_bounds(struct fsm *m)
 {
+	struct audit_state state = audit_get_state(m);
+
 	return (struct audit_bounds){ .start = store_trim_offset(m->store),
 				      .end = log_size(m),
-				      .signed_size = audit_get_state(m).size,
+				      .signed_size = state.size,
+				      .renewing = state.renewing,
 				      .lamport = store_meta(m->store)->clock,
 				      .shard_count = m->shard ? 0 : fsm_shard_count(m) };
 }
@@ -195,6 +231,13 @@ static struct audit_bounds log_bounds(struct fsm *m)
 OP_HANDLER(audit_read_bounds)
 {
 	res->log = log_bounds(m);
+	return ST_OK;
+}
+
+OP_HANDLER(audit_read_root)
+{
+	res->log = log_bounds(m);
+	store_root(m->store, res->root);
 	return ST_OK;
 }
 
@@ -308,12 +351,6 @@ OP_HANDLER(audit_prove_consistency)
 		n = tlog_prove_consistency(req->old_size, req->size, tree_read, &tree, proof);
 	buf_put(&ctx->scratch, proof, n * sizeof *proof);
 	return finish_read(&tree, ctx, &res->proof);
-}
-
-static bool copy_time(void *time_ms, const struct record *r)
-{
-	*(uint64_t *)time_ms = r->time_ms;
-	return false;
 }
 
 /* The times of a shard's records decrease only when a clock step is corrected. The binary search

@@ -2,7 +2,8 @@
  *
  * Rows of T_CHECKPOINT, whose values are notes (base/proto/msglog.h) except for the first:
  *
- *   "head"                    struct audit_state: signers_version, size, witnessed_size (u64 each)
+ *   "head"                    struct audit_state: signers_version, size, witnessed_size (u64 each),
+ *                             renewing (u8)
  *   "checkpoint"              the latest checkpoint
  *   "witnessed"               the latest checkpoint of this epoch that witnesses have cosigned
  *   's', version (be u64)     a signer set */
@@ -15,6 +16,7 @@
 struct audit_state {
 	uint64_t signers_version; /* 0 before the first checkpoint */
 	uint64_t size, witnessed_size;
+	bool renewing; /* see audit_renew_checkpoint in audit.tbl */
 };
 
 struct audit_state audit_get_state(struct fsm *m);
@@ -28,5 +30,9 @@ bool audit_get_signers(struct fsm *m, struct msglog_signers *set);
 /* Computes the root of the first `size` records from the local tree. Returns false if the log is
  * shorter or the hashes are not stored. */
 bool audit_compute_root(struct fsm *m, uint64_t size, tlog_hash root);
+
+/* Lowers the Unix time *time_ms to that of the record after the first `size`, if there is one.
+ * Returns false if that record cannot be read. */
+bool audit_limit_time(struct fsm *m, uint64_t size, uint64_t *time_ms);
 
 #endif

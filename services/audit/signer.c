@@ -59,7 +59,7 @@ struct leadership {
 	struct audit_signer *signer;
 	uint32_t shard;
 	/* The stored state, cached so that an idle shard reads no rows. */
-	bool loaded, lacks_log_signature;
+	bool loaded, lacks_log_signature, renewing;
 	struct msglog_signers current; /* version 0 if there is none */
 	uint64_t signed_size;
 
@@ -222,13 +222,12 @@ static bool put_checkpoint_text(const struct audit_signer *s, struct fsm *m, uin
 }
 
 static void cosign(const struct audit_signer *s, const struct sign_key *secret,
-		   const struct buf *text, struct buf *out)
+		   const struct buf *text, uint64_t time_ms, struct buf *out)
 {
 	struct note_key key = msglog_node_key(node_config(s->node)->cluster_id,
 					      (unsigned)node_id(s->node), secret->public);
 
-	note_sign(out, cursor_of(text->data, text->len), &key, secret,
-		  clock_wall_ms(node_env(s->node)->clock) / 1000);
+	note_sign(out, cursor_of(text->data, text->len), &key, secret, time_ms / 1000);
 }
 
 /* Writes the text of the next signer set, if this node derives one with the requested hash. The
@@ -255,6 +254,7 @@ static void put_signatures(const struct audit_signer *s, struct fsm *m,
 			   const struct subject *subject, struct buf *out)
 {
 	struct buf text = BUF_INIT, lines = BUF_INIT;
+	uint64_t now_ms = clock_wall_ms(node_env(s->node)->clock), complete_ms = now_ms;
 	const struct sign_key *listed = &s->cfg.key;
 	struct msglog_signers current;
 
@@ -263,14 +263,15 @@ static void put_signatures(const struct audit_signer *s, struct fsm *m,
 		listed = &s->cfg.previous_key;
 	/* A cosignature has a timestamp, which must not make an old checkpoint appear recent. */
 	if (subject->size >= audit_get_state(m).size &&
+	    audit_limit_time(m, subject->size, &complete_ms) &&
 	    put_checkpoint_text(s, m, subject->size, &text)) {
-		cosign(s, &s->cfg.key, &text, &lines);
+		cosign(s, &s->cfg.key, &text, complete_ms, &lines);
 		if (!is_same_key(listed->public, s->cfg.key.public))
-			cosign(s, listed, &text, &lines);
+			cosign(s, listed, &text, complete_ms, &lines);
 	}
 	buf_lv(out, lines.data, lines.len);
 	if (put_requested_set(s, m, &current, subject->set_hash, &text))
-		cosign(s, listed, &text, out);
+		cosign(s, listed, &text, now_ms, out);
 	buf_release(&text);
 	buf_release(&lines);
 }
@@ -485,7 +486,8 @@ static void conclude_round(struct leadership *l, uint64_t now_ms)
 		propose_checkpoint(l, &r->by_next, true);
 	} else {
 		/* The voters do not agree on the new set yet, so the current one keeps signing. */
-		if (count(&r->by_current) > l->current.n / 2 && r->subject.size > l->signed_size)
+		if (count(&r->by_current) > l->current.n / 2 &&
+		    (r->subject.size > l->signed_size || l->renewing))
 			propose_checkpoint(l, &r->by_current, false);
 		l->retry_ms = now_ms + RETRY_MS;
 		l->next_round_ms = 0;
@@ -566,6 +568,7 @@ static void load_state(struct leadership *l, struct fsm *m)
 	if (l->current.version != version)
 		l->set_stale_ms = 0;
 	l->signed_size = audit_get_state(m).size;
+	l->renewing = audit_get_state(m).renewing;
 }
 
 /* Returns true if the signer set is out of date, and tracks since when. */
@@ -610,7 +613,7 @@ static void lead(struct leadership *l, uint64_t now_ms)
 	if (!changed)
 		while (shard_pins_append(&l->signer->pins, &next))
 			changed = true;
-	if (changed || l->lacks_log_signature ||
+	if (changed || l->lacks_log_signature || l->renewing ||
 	    (store_meta(m->store)->next_offset > l->signed_size && now_ms >= l->next_round_ms))
 		start_round(l, m, &next, changed, now_ms);
 }
@@ -647,7 +650,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 		if (m && l->loaded)
 			unsigned_records += store_meta(m->store)->next_offset - l->signed_size;
 		if (m && (!l->loaded || l->round || l->set_stale_ms || l->lacks_log_signature ||
-			  store_meta(m->store)->next_offset > l->signed_size))
+			  l->renewing || store_meta(m->store)->next_offset > l->signed_size))
 			node_activate_shard(s->node, shard);
 	}
 	metric_set(M_AUDIT_UNSIGNED_RECORDS, unsigned_records);
@@ -677,6 +680,8 @@ static void on_events(void *arg, uint32_t shard, uint32_t events)
 	struct audit_signer *s = arg;
 	struct leadership *l = s->shards[shard].leadership;
 
+	if (l && events & EVENT_RENEWAL_DUE)
+		l->renewing = true;
 	if (!l || !(events & EVENT_CHECKPOINT))
 		return;
 	end_round(l); /* if there is one, it was based on the state before this checkpoint */

@@ -8,7 +8,11 @@
  *   3. The leader verifies the cosignatures, and proposes the checkpoint once it has a majority.
  *
  * Only committed records are signed, so two checkpoints of one epoch never conflict, whichever
- * leaders collected them. An idle shard sends and writes nothing.
+ * leaders collected them. An idle shard sends and writes nothing, unless a signed cut (cut.h) asks
+ * it for a new checkpoint.
+ *
+ * The timestamp of a cosignature is never later than the first record that the voter has and the
+ * checkpoint lacks. Auditors therefore read it as the time up to which the checkpoint is complete.
  *
  * If the voters, their keys or the epoch differ from the stored signer set, the round also
  * collects endorsements of a new set. Each voter derives that set from its own Raft configuration

@@ -31,7 +31,7 @@ ADMIN_COMMANDS = {
     "slots-move": {"source": "u32", "target": "u32", "first": "u32", "last": "u32", "token": "u32",
                    "dry_run?": "bool", "new_target?": "bool"},
     "scrub": {"shard?": "u32", "node?": "bool", "status?": "bool"},
-    "audit-status": {}, "audit-trust": {}, "audit-keys": {},
+    "audit-status": {}, "audit-trust": {}, "audit-keys": {}, "audit-cut": {},
     "backup-index": {"shard": "u32"},
     "backup-shard": {"shard": "u32", "index": "u53"},
     "backup-read": {"shard": "u32", "snapshot": "id", "file": "u32", "offset": "u53",

@@ -1,10 +1,12 @@
 /* Fuzzes everything that an auditor receives about the message log: checkpoints, signer sets, trust
- * files, verifier keys, heads, pages and entries. Each decoder gets the same input. What a decoder
- * accepts must survive a round trip, and nothing may verify against a key or root of the test. */
+ * files, verifier keys, signed cuts, heads, pages and entries. Each decoder gets the same input.
+ * What a decoder accepts must survive a round trip, and nothing may verify against a key or root of
+ * the test. */
 #include "base/assert.h"
 #include "base/proto/msglog.h"
 #include "log/segment/frame.h"
 #include "services/audit/audit.h"
+#include "services/audit/cut.h"
 
 #include <string.h>
 
@@ -46,6 +48,25 @@ static void fuzz_notes(struct buf *out, const uint8_t *data, size_t size)
 	}
 }
 
+static void fuzz_cut(struct buf *out, const uint8_t *data, size_t size)
+{
+	static const uint8_t seed[32];
+	struct audit_cut cut, again;
+	struct sign_key key;
+
+	if (audit_cut_parse(&cut, data, size, NULL, NULL))
+		return;
+	sign_key_from_seed(&key, seed);
+	AN(audit_cut_parse(&again, data, size, key.public, NULL) == ERR_SIGNATURE);
+	audit_cut_put(out, &cut, &key);
+	AZ(audit_cut_parse(&again, out->data, out->len, key.public, NULL));
+	AN(again.time_s == cut.time_s && again.n_shards == cut.n_shards);
+	AZ(memcmp(again.shards, cut.shards, cut.n_shards * sizeof *cut.shards));
+	audit_cut_release(&again);
+	audit_cut_release(&cut);
+	buf_clear(out);
+}
+
 static void fuzz_page(struct buf *out, struct audit_page *page)
 {
 	struct cursor before = page->records;
@@ -69,6 +90,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct record r;
 
 	fuzz_notes(&out, data, size);
+	fuzz_cut(&out, data, size);
 	if (!audit_page_get(&page, data, size, NULL))
 		fuzz_page(&out, &page);
 	if (!audit_head_get(&head, data, size, NULL)) {

@@ -81,6 +81,7 @@ static void respond_with_status(struct admin_req *r, json_t *key_log)
 			continue;
 		admin_set_uint(o, "start", state->start);
 		admin_set_uint(o, "end", state->end);
+		json_object_set_new(o, "renewing", json_boolean(state->renewing));
 		admin_set_uint(o, "lag_ms", age_ms(now_ms, state->pending_ms));
 		if (state->has_head)
 			add_checkpoint(o, state, now_ms);
@@ -189,6 +190,25 @@ static void respond_with_trust(struct audit_survey *s)
 void admin_audit_trust(struct admin_req *r)
 {
 	start_survey(r, AUDIT_SURVEY_TRUST, respond_with_trust);
+}
+
+static void respond_with_cut(struct audit_survey *s)
+{
+	struct admin_req *r = s->arg;
+	struct buf text = BUF_INIT;
+
+	if (s->error) {
+		admin_fail(r, "unavailable", "cannot take a signed cut: a shard is unavailable");
+		return;
+	}
+	audit_survey_put_cut(&text, s, r->env->conf, gateway_log_key(r->env->gateway));
+	admin_ok(r, json_pack("{s:s%}", "cut", (const char *)text.data, text.len));
+	buf_release(&text);
+}
+
+void admin_audit_cut(struct admin_req *r)
+{
+	start_survey(r, AUDIT_SURVEY_SIGNED_CUT, respond_with_cut);
 }
 
 static json_t *verifier_key_json(struct note_key key)

@@ -4,6 +4,7 @@
  * Hashes and signatures reveal only the size of a log, so their routes are public. Records reveal
  * who wrote to whom, and need an auditor credential. audit_admission.c runs before each handler. */
 #include "base/alloc.h"
+#include "base/cluster/node_set.h"
 #include "base/server/conf.h"
 #include "gateway/rest/audit_admission.h"
 #include "gateway/rest/routes.h"
@@ -119,6 +120,15 @@ static bool parse_tile(struct http_req *r, struct cursor in, unsigned tile_level
 static void call_shard(struct http_req *r, struct op_call op)
 {
 	rest_call_shard(r, HTTP_STATE(r, shard_reader)->shard, op);
+}
+
+/* Queries the replica on the node that the parameter `node` names, or else the leader. */
+static void query_replica(struct http_req *r, struct op_call op)
+{
+	uint64_t node;
+
+	if (parse_param(r, "node", 0, NODE_ID_LIMIT - 1, &node))
+		rest_call_replica(r, HTTP_STATE(r, shard_reader)->shard, (uint16_t)node, op);
 }
 
 /* Charges the read. Fails unless the shard has returned the object, and a signed
@@ -273,7 +283,7 @@ static void get_records(struct http_req *r)
 	    !parse_param(r, "count", 0, UINT32_MAX, &count))
 		return;
 	req.count = (uint32_t)count;
-	call_shard(r, audit_read_records(&req, on_records));
+	query_replica(r, audit_read_records(&req, on_records));
 }
 
 static void get_hashes(struct http_req *r)
@@ -287,7 +297,7 @@ static void get_hashes(struct http_req *r)
 		return;
 	req.level = (uint8_t)level;
 	req.count = (uint32_t)count;
-	call_shard(r, audit_read_hashes(&req, on_hashes));
+	query_replica(r, audit_read_hashes(&req, on_hashes));
 }
 
 static void on_offset(void *arg, const struct audit_find_time_response *res)
@@ -421,6 +431,7 @@ static void reply_with_bounds(struct audit_survey *s)
 		json_put_u64(w, "end", s->shards[i].end);
 		json_put_u64(w, "signed", s->shards[i].signed_size);
 		json_put_u64(w, "lamport", s->shards[i].lamport);
+		json_put_bool(w, "renewing", s->shards[i].renewing);
 		json_end(w);
 	}
 	http_reply_json(r, 200);
@@ -440,6 +451,14 @@ static void reply_with_trust(struct audit_survey *s)
 	http_problem(r, 503, "not-signed", "No signed checkpoint exists yet", e.msg);
 }
 
+static void reply_with_cut(struct audit_survey *s)
+{
+	struct http_req *r = s->arg;
+
+	audit_survey_put_cut(&r->reply, s, r->env->conf, r->env->log_key);
+	http_reply(r, 200, REST_TYPE_TEXT);
+}
+
 static void on_survey_done(struct audit_survey *s)
 {
 	struct http_req *r = s->arg;
@@ -448,6 +467,8 @@ static void on_survey_done(struct audit_survey *s)
 		http_problem_call(r, s->error);
 	else if (s->kind == AUDIT_SURVEY_TRUST)
 		reply_with_trust(s);
+	else if (s->kind == AUDIT_SURVEY_SIGNED_CUT)
+		reply_with_cut(s);
 	else
 		reply_with_bounds(s);
 	audit_survey_release(s);
@@ -462,10 +483,10 @@ static void start_survey(struct http_req *r, enum audit_survey_kind kind)
 {
 	struct audit_survey *s = HTTP_STATE(r, audit_survey);
 	size_t shards = shard_client_shard_count(r->env->router->shards);
+	bool writes = kind == AUDIT_SURVEY_CUT || kind == AUDIT_SURVEY_SIGNED_CUT;
 
 	/* A cut can write to every shard, so each costs as much as the commit of an offset. */
-	rest_audit_charge(r, shards * (kind == AUDIT_SURVEY_CUT ? AUDITOR_READ_COST_MIN :
-								  SURVEY_BYTES_PER_SHARD));
+	rest_audit_charge(r, shards * (writes ? AUDITOR_READ_COST_MIN : SURVEY_BYTES_PER_SHARD));
 	*s = (struct audit_survey){
 		.router = r->env->router, .kind = kind, .done = on_survey_done, .arg = r
 	};
@@ -483,6 +504,11 @@ static void post_cut(struct http_req *r)
 	start_survey(r, AUDIT_SURVEY_CUT);
 }
 
+static void post_signed_cut(struct http_req *r)
+{
+	start_survey(r, AUDIT_SURVEY_SIGNED_CUT);
+}
+
 static void get_trust(struct http_req *r)
 {
 	if (rest_audit_limit_survey(r))
@@ -497,6 +523,7 @@ static const struct http_route routes[] = {
 	{ "PUT", "/v1/audit/{}/consumers/{}", put_consumer, HTTP_AUTH_AUDITOR, HTTP_BODY_SMALL },
 	{ "GET", "/v1/audit/status", get_status, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
 	{ "POST", "/v1/audit/cut", post_cut, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "POST", "/v1/audit/signed-cut", post_signed_cut, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
 	{ "GET", "/v1/audit/{}/checkpoint", get_checkpoint, HTTP_AUTH_AUDITOR_OPTIONAL,
 	  HTTP_BODY_NONE },
 	{ "GET", "/v1/audit/{}/tile/{}/{*}", get_tile, HTTP_AUTH_AUDITOR_OPTIONAL, HTTP_BODY_NONE },

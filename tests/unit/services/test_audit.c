@@ -2,6 +2,7 @@
  * and the rules by which a verifier accepts checkpoints and signer sets. */
 #include "log/segment/frame.h"
 #include "services/audit/audit.h"
+#include "services/audit/cut.h"
 #include "services/audit/audit_fsm.h"
 #include "tests/lib/fsm_fixture.h"
 
@@ -129,6 +130,66 @@ static void proofs_outlive_records_until_their_hashes_expire(void **state)
 	assert_false(extends(3, 202));
 	assert_true(extends(100, 202));
 	check_page(100, 1);
+}
+
+static void a_cosignature_is_not_dated_after_a_record_that_it_lacks(void **state)
+{
+	uint64_t now_ms = fx->time_ms + 5000, time_ms = now_ms;
+
+	(void)state;
+	add_users();
+	grow_to(100);
+	assert_true(audit_limit_time(&fx->m, 100, &time_ms));
+	assert_int_equal(time_ms, now_ms);
+	assert_true(audit_limit_time(&fx->m, 40, &time_ms));
+	assert_int_equal(time_ms, record_at(40).time_ms);
+	retain(RETAIN_ROLL, 0);
+	retain(RETAIN_TRIM, 100);
+	assert_false(audit_limit_time(&fx->m, 40, &time_ms));
+}
+
+static void a_cut_has_fixed_bytes_that_cannot_be_changed(void **state)
+{
+	static const char golden[] =
+		"0 AwAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n"
+		"70 BAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n"
+		"\n"
+		"quipu/01000000000000000000000000000000/cut/2\n"
+		"2\n"
+		"5wrxuNC8/ZpzUdbx+5UETpjUiCt3fLtezt5hHX6ghxM=\n"
+		"time 1800000000\n"
+		"\n"
+		"— quipu/01000000000000000000000000000000/cut/2 ezfHveAW1FeeKom6OpytD5N"
+		"x7+Le/vSAHru2gmhGDLPg3UejIC5Kid/vzZUT2mKiMYhGmCzEWtars4wTXQ9PzsnngwU=\n";
+	struct audit_cut cut = {
+		{ 1 }, 2, 1800000000, 2, (struct audit_cut_shard[]){ { 0, { 3 } }, { 70, { 4 } } }
+	};
+	struct audit_cut parsed;
+	struct buf text = BUF_INIT;
+	struct sign_key key;
+
+	(void)state;
+	sign_key_from_seed(&key, (uint8_t[SIGN_SEED_LEN]){ 5 });
+	audit_cut_put(&text, &cut, &key);
+	assert_int_equal(text.len, strlen(golden));
+	assert_memory_equal(text.data, golden, text.len);
+	for (size_t i = 0; i < text.len; i++) {
+		assert_int_not_equal(audit_cut_parse(&parsed, text.data, i, key.public, NULL), 0);
+		text.data[i] ^= 0x40;
+		assert_int_not_equal(
+			audit_cut_parse(&parsed, text.data, text.len, key.public, NULL), 0);
+		text.data[i] ^= 0x40;
+	}
+	assert_int_equal(audit_cut_parse(&parsed, text.data, text.len, key.public, NULL), 0);
+	assert_false(audit_cut_precedes(&parsed, &cut));
+	parsed.shards[1].size--;
+	assert_true(audit_cut_precedes(&parsed, &cut));
+	parsed.n_shards--;
+	assert_true(audit_cut_precedes(&parsed, &cut));
+	parsed.epoch++;
+	assert_false(audit_cut_precedes(&parsed, &cut));
+	audit_cut_release(&parsed);
+	buf_release(&text);
 }
 
 static void a_time_is_mapped_to_its_first_record(void **state)
@@ -322,6 +383,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		SHARD_TEST(every_page_and_prefix_is_proven_after_a_restart),
 		SHARD_TEST(proofs_outlive_records_until_their_hashes_expire),
+		SHARD_TEST(a_cosignature_is_not_dated_after_a_record_that_it_lacks),
+		cmocka_unit_test(a_cut_has_fixed_bytes_that_cannot_be_changed),
 		SHARD_TEST(a_time_is_mapped_to_its_first_record),
 		SHARD_TEST(closing_raises_the_clock_inside_a_batch),
 		cmocka_unit_test(a_minority_cannot_change_the_signers),

@@ -65,7 +65,8 @@ struct backup_job {
 	uint64_t round_due_us;
 
 	/* While snapshots are copied: */
-	json_t *shards; /* catalog entries of the shards copied so far */
+	json_t *shards;	    /* catalog entries of the shards copied so far */
+	json_t *signed_cut; /* for auditors, or NULL; it precedes the snapshots */
 	struct progress progress;
 	uint64_t bytes, reused;	 /* of these shards: the size, and the part that was not copied */
 	struct shard_copy *copy; /* the snapshot that is pinned, or NULL */
@@ -426,6 +427,8 @@ static int commit_catalog(struct backup_job *job, uint64_t started_ms, struct ba
 	int rv;
 
 	json_object_set(o, "initial_shards", json_object_get(cluster, "initial_shards"));
+	if (job->signed_cut)
+		json_object_set(o, "signed_cut", job->signed_cut);
 	backup_set_checksum(o);
 	rv = archiver_check_snapshots(archiver, o, e);
 	if (!rv)
@@ -472,7 +475,8 @@ static int take_snapshots(struct backup_job *job, struct failure *f)
 	if (job->follow) /* Repeated failures must not fill the destination. */
 		prune(job, true);
 	job->c->target = &job->source.nodes[job->source.preferred];
-	if (ctl_await_checkpoints(job->c))
+	json_decref(job->signed_cut);
+	if (!ctl_take_signed_cut(job->c, &job->signed_cut))
 		fputs("quipuctl: warning: the newest records have no signed checkpoint, so they "
 		      "cannot be verified from this backup; see quipuctl audit status\n",
 		      stderr);
@@ -586,6 +590,7 @@ static int back_up(struct ctl *c, struct follow_state *follow, struct failure *f
 	backup_store_close(job->store);
 	source_close(&job->source);
 	json_decref(job->shards);
+	json_decref(job->signed_cut);
 	free(job);
 	return rv;
 }

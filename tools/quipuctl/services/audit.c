@@ -146,9 +146,11 @@ static int ctl_audit_rotate_key(struct ctl *c)
 		"signer set; within seconds, quipuctl audit status shows a higher version");
 }
 
-/* Returns the number of shards whose checkpoint in `now` is smaller than their log in `before`. */
+/* Returns the number of shards whose checkpoint in `now` is being renewed, or is smaller than their
+ * log in `before`. */
 static size_t count_uncovered(const json_t *before, const json_t *now)
 {
+	const char *size = ctl_uint(now, "witness_ms") ? "witnessed" : "signed";
 	const json_t *shard;
 	size_t i, count = 0;
 
@@ -156,21 +158,28 @@ static size_t count_uncovered(const json_t *before, const json_t *now)
 		const json_t *earlier = json_array_get(json_object_get(before, "shards"), i);
 
 		count += !json_object_get(shard, "signed") ||
-			 ctl_uint(shard, "signed") < ctl_uint(earlier, "end");
+			 json_is_true(json_object_get(shard, "renewing")) ||
+			 ctl_uint(shard, size) < ctl_uint(earlier, "end");
 	}
 	return count;
 }
 
-size_t ctl_await_checkpoints(struct ctl *c)
+bool ctl_take_signed_cut(struct ctl *c, json_t **cut)
 {
-	uint64_t deadline_ms = clock_ms(&clock_real) + COVERAGE_WAIT_MS;
+	uint64_t deadline_ms;
 	char name[ADMIN_NAME_MAX];
 	json_t *before, *now;
 	struct err e = { 0 };
 	size_t uncovered;
 
+	*cut = NULL;
+	if (ctl_try_call(c, ctl_request("audit-cut"), &now, name, &e))
+		return false;
+	*cut = json_incref(json_object_get(now, "cut"));
+	json_decref(now);
 	if (ctl_try_call(c, ctl_request("audit-status"), &before, name, &e))
-		return 0;
+		return false;
+	deadline_ms = clock_ms(&clock_real) + COVERAGE_WAIT_MS + ctl_uint(before, "witness_ms");
 	uncovered = count_uncovered(before, before);
 	while (uncovered && ctl_uint(before, "checkpoint_ms") && poll_again(deadline_ms) &&
 	       !ctl_try_call(c, ctl_request("audit-status"), &now, name, &e)) {
@@ -178,7 +187,7 @@ size_t ctl_await_checkpoints(struct ctl *c)
 		json_decref(now);
 	}
 	json_decref(before);
-	return uncovered;
+	return !uncovered;
 }
 
 static const struct cli_command command_table[] = {
