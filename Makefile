@@ -32,6 +32,7 @@
 #   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
 #   make gray-failures  measure what slow nodes and partial partitions cost clients; needs root
 #   make client-crash   kill clients at random points, and fill their disks (KILLS=500, SEED=n)
+#   make forgeries      check that quipu-audit refuses forged sources (FORGERIES=10000, SEED=n)
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
 #   make model          check the model of the group rules with Spin
 #   make mutants        check that the tests detect each bug in tests/mutants
@@ -417,6 +418,11 @@ KILLS ?= 500
 client-crash: programs
 	$(Q)QUIPU_BUILD=$(CURDIR)/$(B) QUIPU_KILLS=$(KILLS) QUIPU_SEED=$(SEED) \
 		$(PYTHON) -m pytest -q tests/scenario/client/test_client_crash.py
+FORGERIES ?= 10000
+.PHONY: forgeries
+forgeries: programs
+	$(Q)QUIPU_BUILD=$(CURDIR)/$(B) QUIPU_FORGERIES=$(FORGERIES) QUIPU_SEED=$(SEED) \
+		$(PYTHON) -m pytest -q -rP tests/scenario/audit/test_audit_cluster.py -k no_forgery
 
 include client/web/wasm/build.mk
 include client/web/build.mk

@@ -101,8 +101,8 @@ static void read_records(struct source *source, uint32_t shard, const struct msg
 	r.page_bytes = 2048;
 	if (!reader_update(&r, 0)) {
 		while ((event = reader_next(&r, &record)) > READER_END) {
-			AN((event == READER_GAP ? r.gap_first : record.offset) == next);
-			next = event == READER_GAP ? r.gap_end : next + 1;
+			AN((event == READER_GAP ? r.gap.first : record.offset) == next);
+			next = event == READER_GAP ? r.gap.end : next + 1;
 			if (event == READER_GAP)
 				continue;
 			record_leaf_hash(&record, leaf);
@@ -144,6 +144,7 @@ static void read_shard(struct source *source, uint32_t shard)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct source *source;
+	struct buf cut = BUF_INIT;
 	struct err e = { 0 };
 
 	if (open_source(&source, data, size, &e)) {
@@ -152,6 +153,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	}
 	for (uint32_t i = 0; i < source->shards && i < SHARDS_READ_MAX; i++)
 		read_shard(source, i);
+	source_read_signed_cut(source, &cut, &e);
+	buf_release(&cut);
 	source_close(source);
 	return 0;
 }

@@ -19,6 +19,7 @@ struct exporter {
 	struct buf response;
 	struct progress progress;
 	uint64_t records; /* of the current shard */
+	bool incomplete;  /* The bundle lacks records that were asked for. */
 	struct err error;
 };
 
@@ -67,9 +68,13 @@ static int find_first_leaf(struct exporter *x, uint64_t *first, uint64_t end)
 static int begin_shard(struct exporter *x, uint64_t first_record)
 {
 	const struct shard_state *previous = &x->tool->state.shard[x->reader.shard];
+	const struct audit_cut *cut = &x->tool->cut;
 	struct frontier tree = { .size = min_u64(previous->size, first_record) };
-	int status = find_first_leaf(x, &tree.size, first_record);
+	int status;
 
+	if (x->reader.shard < cut->n_shards)
+		tree.size = min_u64(tree.size, cut->shards[x->reader.shard].size);
+	status = find_first_leaf(x, &tree.size, first_record);
 	for (unsigned level = 63; !status && level-- > 0;) {
 		if (!(tree.size >> level & 1))
 			continue;
@@ -178,23 +183,28 @@ static int check_root(const struct exporter *x)
 static int copy_shard(struct exporter *x)
 {
 	struct reader *r = &x->reader;
+	char missing[ERR_MSG_MAX];
 	uint64_t first;
 	int status = update(x);
 
 	if (status)
 		return status;
+	if (reader_check_cut(r, &x->tool->cut))
+		return tool_report_finding(&r->finding);
 	x->records = 0;
 	first = min_u64(r->source->bounds[r->shard].start, r->checkpoint.size);
-	reader_seek(r, first);
+	reader_seek_after_gap(r, first);
 	if ((status = begin_shard(x, first)) || (status = copy_leaves(x, first)) ||
 	    (status = copy_records(x)) || (status = copy_leaves(x, r->checkpoint.size)) ||
 	    (status = check_root(x)) || (status = copy_notes(x)))
 		return status;
 	bundle_end_shard(x->bundle, r->shard);
 	progress_add(&x->progress, x->records % TICK_RECORDS, false);
-	if (first && !x->tool->quiet)
-		tool_report(0, "shard %u: the records before offset %" PRIu64 " are not available",
-			    r->shard, first);
+	if (tool_misses_records(x->tool, r->gap,
+				r->rewound ? 0 : x->tool->state.shard[r->shard].next, missing)) {
+		tool_report(0, "shard %u: %s", r->shard, missing);
+		x->incomplete = true;
+	}
 	return AUDIT_OK;
 }
 
@@ -213,7 +223,7 @@ static int export_shard(struct exporter *x, uint32_t shard)
 				   "%s did not list shard %u when the export began; repeat it",
 				   x->tool->source->name, x->tool->end_shard);
 	if (status == RETRY)
-		return tool_report(AUDIT_INCOMPLETE,
+		return tool_report(AUDIT_UNAVAILABLE,
 				   "shard %u: retention deletes records faster than they can be "
 				   "exported",
 				   shard);
@@ -224,11 +234,15 @@ int cmd_export(struct tool *t)
 {
 	struct exporter x = { .tool = t };
 	uint64_t records = 0;
-	int status = tool_open_all(t);
+	struct finding f;
+	int status = tool_open(t);
 
 	if (status)
 		return status;
-	if (bundle_create(&x.bundle, t->argv[0], t->trust.cluster, t->source->shards, &x.error))
+	if (!tool_read_cut(t, &f) || !tool_add_shards(t, 0, &f))
+		return tool_report_finding(&f);
+	if (bundle_create(&x.bundle, t->argv[0], t->trust.cluster, t->source->shards, &t->cut_text,
+			  &x.error))
 		return tool_report(AUDIT_USAGE, "%s", x.error.msg);
 	progress_begin(&x.progress, "export", 0, t->quiet);
 	x.progress.unit = "records";
@@ -248,5 +262,5 @@ int cmd_export(struct tool *t)
 		tool_report(0, "exported %" PRIu64 " verified records to %s", records, t->argv[0]);
 	bundle_free(x.bundle);
 	buf_release(&x.response);
-	return status;
+	return !status && x.incomplete ? AUDIT_INCOMPLETE : status;
 }

@@ -5,9 +5,9 @@
 #include "base/codec/hex.h"
 #include "base/minmax.h"
 #include "base/proto/msglog.h"
-#include "consensus/fsm/cmd.h"
 #include "tools/lib/display.h"
 #include "tools/quipu-audit/format.h"
+#include "tools/quipu-audit/reader/missing_payloads.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -112,22 +112,18 @@ static bool has_sender(const struct record *r)
 static void describe_retention(struct buf *out, const struct record *r)
 {
 	struct buf command = BUF_INIT;
-	struct system_cmd c;
+	struct cmd_retain c;
 	unsigned n = 0;
 
-	buf_u8(&command, SYSTEM_CMD_RETAIN);
-	buf_put(&command, r->payload, r->payload_len);
-	if (system_cmd_decode(&c, command.data, command.len, NULL) ||
-	    c.retain.op != (r->kind == RECORD_TRIM ? RETAIN_TRIM : RETAIN_DEAD)) {
+	if (!retention_record_decode(r, &command, &c)) {
 		buf_puts(out, "malformed retention entry");
 	} else if (r->kind == RECORD_TRIM) {
-		buf_printf(out, "deleted offsets %" PRIu64 " to %" PRIu64, c.retain.base,
-			   c.retain.end - 1);
+		buf_printf(out, "deleted offsets %" PRIu64 " to %" PRIu64, c.base, c.end - 1);
 	} else {
-		for (uint32_t i = 0; i < c.retain.bytes_len; i++)
-			n += (unsigned)__builtin_popcount(c.retain.bytes[i]);
+		for (uint32_t i = 0; i < c.bytes_len; i++)
+			n += (unsigned)__builtin_popcount(c.bytes[i]);
 		buf_printf(out, "released %u payloads among offsets %" PRIu64 " to %" PRIu64, n,
-			   c.retain.base, c.retain.end - 1);
+			   c.base, c.end - 1);
 	}
 	buf_release(&command);
 }

@@ -127,6 +127,10 @@ static const struct cli_option options[] = {
 	  "Print the records from this time on. TIME is a date or time such as 2030-01-31 or "
 	  "2030-01-31T09:30:00+01:00, in UTC by default, or an age such as 45s, 90m, 12h or 7d.",
 	  CLI_CUSTOM(set_since) },
+	{ "since", 0, "TIME",
+	  "Exit with status 5 only if retention has deleted records from this time on. The default "
+	  "is any record that the audit of --state has not read. TIME is as for replay.",
+	  .id = "period-since", CLI_CUSTOM(set_since) },
 	{ "until", 0, "TIME",
 	  "Print the records before this time. The log is still read to its end, because the "
 	  "correction of a clock can make times decrease.",
@@ -160,6 +164,9 @@ static const struct cli_option options[] = {
 	{ "follow", 'f', NULL,
 	  "Keep verifying new records until a check fails or the command is interrupted.",
 	  .id = "verify-follow", CLI_FLAG(struct tool, verify.follow) },
+	{ "replicas", 0, NULL,
+	  "Also read every shard from each node that signs it, and name the nodes that differ.",
+	  CLI_FLAG(struct tool, verify.replicas) },
 	{ "interval", 0, "SECONDS", "The pause between the passes of --follow. The default is 10.",
 	  CLI_NUMBER(struct tool, verify.interval_s, 1, 86400) },
 	{ "offset", 0, "OFFSET", "Prove the record at this offset of --shard.",
@@ -190,18 +197,22 @@ static const struct cli_command commands[] = {
 		  "A replay of a cluster includes all messages that were acknowledged before it "
 		  "started. Records that are missing from the source, and records in a backup that "
 		  "were not signed yet, are reported on standard error. Use `quipu-audit verify` "
-		  "to check that each deletion was logged.",
+		  "to check that each deletion was logged. The exit status is 5 if the selected "
+		  "period or range may have had records that are missing.",
 	  .example = "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt\n"
 		     "quipu-audit replay --backup /backup -t trust.txt --kind operator --since 7d\n"
 		     "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt "
 		     "--follow --state replay.state --format jsonl >>log.jsonl" },
 	{ "verify", "", "Check that the message log has not been altered", RUN(cmd_verify),
-	  .options = SOURCE_OPTIONS " shard verify-state accept-epoch report compare verify-follow "
-				    "interval json quiet",
+	  .options = SOURCE_OPTIONS
+	  " shard period-since verify-state accept-epoch replicas report compare "
+	  "verify-follow interval json quiet",
 	  .description =
 		  "Checks the signer sets and signatures, every readable record, and that the log "
-		  "authorizes each missing record and payload. With --state, it also detects a "
-		  "rollback, a fork and a restore. A failure names the first bad shard and "
+		  "authorizes each missing record and payload. Without --shard, it checks all "
+		  "shards against one signed cut, and each copy against its original. With "
+		  "--state, it also detects a rollback, a fork and a restore. The result is the "
+		  "time up to which the log is complete, or the first bad shard and "
 		  "offset.\n"
 		  "The exit status is 3 if a check was not possible: the source is unavailable, "
 		  "the newest records of a cluster stay unsigned for --timeout, or a backup or "
@@ -210,11 +221,11 @@ static const struct cli_command commands[] = {
 		     "--state verify.state --report audit.html\n"
 		     "quipu-audit verify --backup /backup -t trust.txt" },
 	{ "export", "FILE", "Write a bundle that can be verified offline", RUN(cmd_export),
-	  .options = SOURCE_OPTIONS " shard export-state accept-epoch quiet",
+	  .options = SOURCE_OPTIONS " shard period-since export-state accept-epoch quiet",
 	  .description =
-		  "The bundle has the verified records, the checkpoints, the signer sets, and the "
-		  "hashes that locate a change and prove consistency with earlier audits. Reading "
-		  "it with --bundle requires only a trust file.\n"
+		  "The bundle has the verified records, a signed cut, the checkpoints, the signer "
+		  "sets, and the hashes that locate a change and prove consistency with earlier "
+		  "audits. Reading it with --bundle requires only a trust file.\n"
 		  "FILE is replaced atomically. Only its owner may read it, because the records "
 		  "show who wrote to whom.",
 	  .example = "quipu-audit export -s https://chat.example.org -c auditor.cred -t trust.txt "
@@ -258,15 +269,16 @@ static const struct cli_program program = {
 		       "majority of its replicas has signed. This program reads the log from a "
 		       "cluster, a backup or an export bundle, and checks it against the public "
 		       "keys in a trust file.",
-	.exit_status = "0 Everything that was read passed verification.\n"
-		       "1 A log failed verification.\n"
-		       "2 The command line is invalid, or a local file is unusable.\n"
-		       "3 A check was not possible, for example because the source is unavailable "
-		       "or refused the credential.\n"
-		       "4 The cluster has been restored from a backup; see --accept-epoch.\n"
-		       "5 Requested records are missing from the source.\n"
-		       "130 A signal stopped the command.\n"
-		       "141 The reader of standard output closed it.",
+	.exit_status =
+		"0 Everything that was read passed verification.\n"
+		"1 A log failed verification.\n"
+		"2 The command line is invalid, or a local file is unusable.\n"
+		"3 A check was not possible, for example because the source is unavailable "
+		"or refused the credential.\n"
+		"4 The cluster has been restored from a backup; see --accept-epoch.\n"
+		"5 Requested records are missing from the source, usually because of retention.\n"
+		"130 A signal stopped the command.\n"
+		"141 The reader of standard output closed it.",
 	.options = options,
 	.commands = commands,
 };

@@ -34,9 +34,7 @@ struct stream {
 	bool has_record;
 	uint64_t previous_lamport; /* of the record before it */
 	bool started;
-	/* The user asked for the current position, or it follows a record that was read. A gap
-	 * there is a loss, whereas a new replay just starts with the oldest record. */
-	bool gap_is_loss;
+	uint64_t gap_end; /* of the last gap that report_gap() has handled */
 	uint64_t committed;
 };
 
@@ -55,6 +53,8 @@ struct replay {
 	struct formatter formatter;
 	struct buf output;
 	bool output_failed, incomplete;
+	/* Why a backup or bundle does not match its signed cut. Its records are still printed. */
+	struct finding cut_finding;
 	struct progress progress;
 	uint64_t verified, printed, saved_ms, committed_ms;
 };
@@ -166,28 +166,33 @@ static int report_refresh_error(struct replay *p, const struct err *e)
 	return tool_report_source_error(e);
 }
 
-static void report_gap(struct replay *p, const struct stream *s)
+/* Later records can show that a gap precedes --since, so it is reported as late as possible. */
+static void report_gap(struct replay *p, struct stream *s, struct gap gap)
 {
-	const struct reader *r = &s->reader;
+	char text[ERR_MSG_MAX];
 
-	p->incomplete |= s->gap_is_loss;
-	tool_report(0,
-		    "shard %u: offsets %" PRIu64 " to %" PRIu64
-		    " are missing from the source; use `quipu-audit verify` to check that "
-		    "their deletion was logged",
-		    r->shard, r->gap_first, r->gap_end - 1);
+	if (gap.end != s->gap_end && tool_misses_records(p->tool, gap, 0, text)) {
+		p->incomplete = true;
+		tool_report(0,
+			    "shard %u: %s; use `quipu-audit verify` to check that "
+			    "their deletion was logged",
+			    s->reader.shard, text);
+	}
+	s->gap_end = gap.end;
 }
 
 /* Reads the stream's next record, if it has one. */
 static int advance(struct replay *p, struct stream *s)
 {
+	struct gap previous = s->reader.gap;
 	enum reader_event event;
 
 	s->previous_lamport = s->reader.state.lamport;
-	while ((event = reader_next(&s->reader, &s->record)) == READER_GAP)
-		report_gap(p, s);
+	while ((event = reader_next(&s->reader, &s->record)) == READER_GAP) {
+		report_gap(p, s, previous);
+		previous = s->reader.gap;
+	}
 	s->has_record = event == READER_RECORD;
-	s->gap_is_loss = true;
 	return event == READER_FAILED ? report_finding(p, &s->reader.finding) : AUDIT_OK;
 }
 
@@ -219,10 +224,8 @@ static int start_stream(struct replay *p, struct stream *s)
 	struct reader *r = &s->reader;
 
 	s->started = true;
-	if (p->options->from > r->state.next) {
+	if (p->options->from > r->state.next)
 		reader_seek(r, p->options->from);
-		s->gap_is_loss = true;
-	}
 	return p->options->filter.since_ms ? seek_time(p, r) : AUDIT_OK;
 }
 
@@ -244,7 +247,8 @@ static int update_stream(struct replay *p, struct stream *s)
 		return report_finding(p, &r->finding);
 	tool_report_update(r);
 	r->accept_epoch = false; /* The option does not apply to future restores. */
-	s->gap_is_loss &= !r->rewound;
+	if (!p->cut_finding.class && reader_check_cut(r, &p->tool->cut))
+		p->cut_finding = r->finding;
 	status = s->started ? AUDIT_OK : start_stream(p, s);
 	if (!status)
 		reader_prefetch(r);
@@ -332,10 +336,6 @@ static void open_streams(struct replay *p)
 		*s = (struct stream){ .committed = NOT_COMMITTED };
 		tool_reader_init(t, &s->reader, t->first_shard + p->n_streams);
 		s->reader.stop = p->options->to;
-		/* All records of an added shard follow those that were replayed before. */
-		s->gap_is_loss = s->reader.state.signers.version ||
-				 (s->reader.shard >= t->trust_file_shards &&
-				  p->streams[0].reader.state.signers.version);
 	}
 	for (uint32_t i = 0; i < n; i++)
 		p->streams[i].reader.page_bytes = min_u64(PAGES_BYTES / n, AUDIT_PAGE_BYTES_MAX);
@@ -370,7 +370,11 @@ static int run_round(struct replay *p)
 	/* The first commit registers the consumer, so it precedes the reading. */
 	if (!status && !p->committed_ms && !(status = save_position(p)))
 		status = commit_position(p);
-	return status ? status : merge(p, cut);
+	if (!status)
+		status = merge(p, cut);
+	for (struct stream *s = p->streams; s < p->streams + p->n_streams; s++)
+		report_gap(p, s, s->reader.gap);
+	return status;
 }
 
 static bool has_new_records(const struct replay *p)
@@ -436,6 +440,9 @@ int cmd_replay(struct tool *t)
 
 	if (status || (status = tool_open_all(t)))
 		return status;
+	/* Unlike a file, a cluster is read up to the Lamport cut of each round. */
+	if (!t->source->live)
+		tool_read_cut(t, &p.cut_finding);
 	if (t->follow)
 		t->source->patience_ms = SOURCE_PATIENCE_UNLIMITED;
 	open_streams(&p);
@@ -449,6 +456,8 @@ int cmd_replay(struct tool *t)
 	saved = p.output_failed || !p.committed_ms ? AUDIT_OK : save_position(&p);
 	if (!status)
 		status = saved ? saved : commit_position(&p);
+	if (!status && p.cut_finding.class)
+		status = tool_report_finding(&p.cut_finding);
 	if (!status && !t->quiet)
 		tool_report(0, "verified %" PRIu64 " records and printed %" PRIu64, p.verified,
 			    p.printed);

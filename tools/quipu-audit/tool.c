@@ -1,10 +1,12 @@
 /* Opens the log source and the files that quipu-audit's command line names, and reports
  * failures. */
 #include "tools/quipu-audit/tool.h"
+#include "base/clock.h"
 #include "base/codec/hex.h"
 #include "base/crypto/tls.h"
 #include "base/minmax.h"
 #include "base/os/file.h"
+#include "base/timestamp.h"
 #include "tools/lib/display.h"
 
 #include <inttypes.h>
@@ -170,12 +172,49 @@ static bool extend_trust(struct tool *t, uint32_t shards, struct finding *f)
 	return !f->class;
 }
 
+static enum finding_class read_cut(struct tool *t, struct err *e)
+{
+	const struct msglog_trust *trust = &t->trust;
+	int rv = source_read_signed_cut(t->source, &t->cut_text, e);
+
+	if (!rv && !t->cut_text.len)
+		rv = err_set(
+			e, ERR_NOT_FOUND,
+			"%s has no signed cut, so only single shards can be verified, with --shard",
+			t->source->name);
+	else if (rv)
+		err_wrap(e, "cannot read the signed cut");
+	if (!rv)
+		rv = audit_cut_parse(&t->cut, t->cut_text.data, t->cut_text.len,
+				     trust->has_log_key ? trust->log_key : NULL, e);
+	if (!rv && memcmp(t->cut.cluster, trust->cluster, sizeof trust->cluster))
+		rv = err_set(e, ERR_SIGNATURE, "the signed cut is of another cluster");
+	if (rv == ERR_SIGNATURE || (!t->source->live && (rv == ERR_FORMAT || rv == ERR_CORRUPT)))
+		return FINDING_CUT;
+	return rv == ERR_CLOSED ? FINDING_INTERRUPTED : rv ? FINDING_UNAVAILABLE : FINDING_NONE;
+}
+
+bool tool_read_cut(struct tool *t, struct finding *f)
+{
+	struct err e;
+
+	*f = (struct finding){ .offset = FINDING_NO_OFFSET };
+	audit_cut_release(&t->cut);
+	if (t->shard != ALL_SHARDS || !(f->class = read_cut(t, &e)))
+		return true;
+	memcpy(f->message, e.msg, sizeof f->message);
+	audit_cut_release(&t->cut);
+	buf_clear(&t->cut_text);
+	return false;
+}
+
 bool tool_add_shards(struct tool *t, uint32_t signed_shards, struct finding *f)
 {
 	uint32_t end = t->end_shard;
 	struct err e;
 
 	if (t->shard == ALL_SHARDS) {
+		signed_shards = (uint32_t)max_u64(signed_shards, t->cut.n_shards);
 		/* The bounds may predate the signer set. After an error they lack the shards. */
 		if (signed_shards > t->source->shards)
 			source_refresh(t->source, NULL, &e);
@@ -227,6 +266,8 @@ int tool_open_all(struct tool *t)
 void tool_close(struct tool *t)
 {
 	source_close(t->source);
+	audit_cut_release(&t->cut);
+	buf_release(&t->cut_text);
 	audit_state_release(&t->state);
 	msglog_trust_release(&t->trust);
 }
@@ -235,6 +276,25 @@ void tool_reader_init(struct tool *t, struct reader *r, uint32_t shard)
 {
 	reader_init(r, t->source, &t->trust, shard, &t->state.shard[shard]);
 	r->accept_epoch = t->accept_epoch;
+}
+
+bool tool_misses_records(const struct tool *t, struct gap gap, uint64_t unread,
+			 char text[ERR_MSG_MAX])
+{
+	uint64_t since_ms = t->replay.filter.since_ms;
+	char newest[TIMESTAMP_SIZE] = "";
+
+	if (!since_ms)
+		gap.first = max_u64(gap.first, unread);
+	/* A trim dates the copies of a slot move by their originals. */
+	if (gap.first >= gap.end || (gap.newest_ms < since_ms && !t->replay.filter.moved))
+		return false;
+	if (gap.newest_ms <= CLOCK_UNIX_MAX_MS)
+		timestamp_format(newest, gap.newest_ms);
+	snprintf(text, ERR_MSG_MAX,
+		 "offsets %" PRIu64 " to %" PRIu64 " are missing from the source%s%s", gap.first,
+		 gap.end - 1, *newest ? ", with times up to " : "", newest);
+	return true;
 }
 
 void tool_report_update(const struct reader *r)

@@ -35,7 +35,7 @@ struct replay_options {
 struct verify_options {
 	const char *history, *report, *compare; /* paths, or NULL */
 	uint32_t interval_s;
-	bool follow;
+	bool follow, replicas;
 };
 
 struct proof_options {
@@ -65,6 +65,10 @@ struct tool {
 	struct source *source;
 	/* The range that --shard selects. Without the option, tool_add_shards() extends it. */
 	uint32_t first_shard, end_shard;
+
+	/* Set by tool_read_cut(). Without a cut, n_shards is 0 and the text is empty. */
+	struct audit_cut cut;
+	struct buf cut_text;
 };
 
 /* Loads the trust file and the state file, and opens the source. Returns AUDIT_OK, or prints the
@@ -74,12 +78,16 @@ void tool_close(struct tool *t);
 /* The first step of tool_open(), for a command that needs no source, or not yet. */
 int tool_load_trust(struct tool *t);
 
+/* Reads and verifies the source's signed cut; see source_read_signed_cut(). --shard needs none.
+ * Returns false with the cause in *f. */
+bool tool_read_cut(struct tool *t, struct finding *f);
+
 /* Extends the trust, the state and the selected range by the shards that were added to the cluster.
  * Call it before reading a shard that the trust file lacks, and after reading shard 0.
  *
  * signed_shards is the shard count in a verified signer set, or 0. A source that has fewer shards
- * is incomplete. The chain of shard 0 must continue the set in t->state, which excludes retired
- * keys. Returns false with the cause in *f. */
+ * than that set or t->cut is incomplete. The chain of shard 0 must continue the set in t->state,
+ * which excludes retired keys. Returns false with the cause in *f. */
 bool tool_add_shards(struct tool *t, uint32_t signed_shards, struct finding *f);
 /* Calls tool_open() and tool_add_shards(), and returns like the former. */
 int tool_open_all(struct tool *t);
@@ -91,6 +99,11 @@ int tool_check_ca(const struct tool *t);
 void tool_reader_init(struct tool *t, struct reader *r, uint32_t shard);
 /* After reader_update(), prints a notice about an accepted epoch or an unsigned tail. */
 void tool_report_update(const struct reader *r);
+
+/* Returns true if a gap may contain records that the command was asked for: those from --since on,
+ * or without that option, those from offset `unread` on. If so, describes the gap in `text`. */
+bool tool_misses_records(const struct tool *t, struct gap gap, uint64_t unread,
+			 char text[ERR_MSG_MAX]);
 
 /* Prints "quipu-audit: " and one line to stderr, without control characters. Returns `status`. */
 int tool_report(int status, const char *fmt, ...) __attribute__((format(printf, 2, 3)));

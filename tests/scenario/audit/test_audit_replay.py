@@ -340,7 +340,7 @@ def test_deleted_records_are_reported_and_consistency_survives(single, work_dir)
     send(node, sender, [(recipient.account, os.urandom(3000)) for _ in range(70)], ttl=1)
     until(lambda: node.admin("retention")["shards"][0]["oldest"] > read + 30, "the trim")
 
-    bundle = auditor.export(work_dir / "bundle")
+    bundle = auditor.export(work_dir / "bundle", status=INCOMPLETE)
     shutil.copy(work_dir / "state", work_dir / "copy")
     for source, path in (None, work_dir / "state"), (bundle, work_dir / "copy"):
         result = auditor.run("--format=jsonl", "--state", path, source=source, status=INCOMPLETE)
@@ -351,7 +351,7 @@ def test_deleted_records_are_reported_and_consistency_survives(single, work_dir)
         offsets = sorted(deleted + [r["offset"] for r in records])
         assert len(deleted) > 30 and offsets == list(range(read, offsets[-1] + 1))
     assert any(r["kind"] == "trim" and "deleted offsets" in r["detail"] for r in records)
-    assert "offsets 0 to" in auditor.run(source=bundle).stderr
+    assert "offsets 0 to" in auditor.run(source=bundle, status=INCOMPLETE).stderr
 
 
 def test_https_server_is_verified_with_the_given_ca(single, work_dir, monkeypatch):
@@ -379,7 +379,8 @@ def test_unsigned_records_are_not_printed(single, work_dir):
     node.args += ["--set", "audit.checkpoint_interval=0"]
     node.start()
     ack, = send(node, sender, [(recipient.account, b"unsigned")])
-    result = auditor.run("--format=jsonl", source=auditor.back_up(work_dir / "backup"))
+    result = auditor.run("--format=jsonl", source=auditor.back_up(work_dir / "backup"),
+                         status=UNAVAILABLE)
     assert positions(json_lines(result.stdout)) == positions(signed)
     assert f"skipping offsets {ack['offset']} to" in result.stderr
     assert "waiting for a signed checkpoint" in auditor.run("--timeout=1",

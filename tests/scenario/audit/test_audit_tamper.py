@@ -5,7 +5,6 @@ support.audit.forgery recomputes all checksums of the forgeries. Most are presen
 ways: as a backup, as an export bundle, and by a lying gateway.
 """
 
-import base64
 import contextlib
 import copy
 import json
@@ -20,7 +19,7 @@ from support.api.device import new_accounts
 from support.audit import msglog
 from support.audit.audit_api import Witness, send_messages, wait_signed
 from support.audit.forgery import BackupLog, LyingGateway, write_bundle
-from support.audit.msglog import Key, Note
+from support.audit.msglog import Key, Note, load_key
 from support.audit.verify import (DELETED, FAILED, RESTORED, SETTINGS, UNCHECKED, USAGE, VERIFIED,
                                   Auditor, restore)
 from support.presets import running
@@ -41,10 +40,6 @@ def send(node, sender, recipient, n, size=2000, **fields):
 def finding(result):
     f, = result["findings"]
     return f["shard"], f["check"], f.get("offset")
-
-
-def load_key(path):
-    return Key(base64.urlsafe_b64decode(path.read_text().strip() + "="))
 
 
 # ---- Forgeries
@@ -124,7 +119,7 @@ class Forger:
             self.log.save()
             yield ["--backup", self.log.directory]
         elif self.form == "bundle":
-            write_bundle(self.directory / "bundle", self.log)
+            write_bundle(self.directory / "bundle", [None, self.log])
             yield ["--bundle", self.directory / "bundle"]
         else:
             with LyingGateway(victim.node.address, victim.shard, self.log, **hooks) as gateway:
@@ -281,9 +276,9 @@ def remove_prefix(log, end):
 def test_prefix_removed_beyond_the_logged_trim_fails(forger, victim):
     remove_prefix(forger.log, 20)
     forger.expect("trim", 0)
-    forger.append(msglog.TRIM, retention_entry(1, 0, 20, 0))
+    forger.append(msglog.TRIM, retention_entry(1, 0, 20, 0, 0))
     victim.sign(forger.log, victim.keys(2, 3))
-    assert forger.verify(status=VERIFIED)["shards"][0]["unseen_records"] == 20
+    assert forger.verify(status=DELETED)["shards"][0]["unseen_records"] == 20
     remove_prefix(forger.log, 21)
     forger.expect("trim", 20)
 
@@ -432,11 +427,11 @@ def test_trim_that_overtakes_the_reader_passes(liar, victim):
             pages.append(route)
             if len(pages) == 2:
                 end = log.end
-                liar.append(msglog.TRIM, retention_entry(1, 0, end, 0))
+                liar.append(msglog.TRIM, retention_entry(1, 0, end, 0, 0))
                 remove_prefix(log, end)
                 victim.sign(log, victim.keys(1, 3))
 
-    shard, = liar.verify(status=VERIFIED, on_request=trim)["shards"]
+    shard, = liar.verify(status=DELETED, on_request=trim)["shards"]
     assert shard["redacted"] == 1 and shard["records"] == LyingGateway.PAGE_RECORDS + 1
     assert shard["unseen_records"] == shard["size"] - shard["records"]
 
@@ -525,8 +520,9 @@ def test_proof_is_valid_with_any_source_or_with_saved_signer_sets(victim, tmp_pa
     assert proof.read_text().split("\n\n")[0].split("\n") == [
         "c2sp.org/tlog-proof@v1", f"extra {msglog.b64(record.entry())}", f"index {ack['offset']}",
         *map(msglog.b64, msglog.inclusion_proof(log.leaves, ack["offset"]))]
-    assert proof.read_text() == victim.run("prove", *victim.server(), "--shard", victim.shard,
-                                           "--offset", ack["offset"]).stdout
+    live = victim.run("prove", *victim.server(), "--shard", victim.shard, "--offset", ack["offset"])
+    # Later audits have renewed the signatures.
+    assert proof.read_text().split("\n\n")[:2] == live.stdout.split("\n\n")[:2]
     for source in (["--signers", tmp_path / "signers"], victim.server()[:2],
                    ["--backup", victim.backups[-1]]):
         proven = json.loads(victim.run("check-proof", "--json", proof, *source).stdout)
@@ -631,24 +627,25 @@ def test_retention_raises_no_alarm(work_dir):
         def deleted():
             """Counts all 145 payloads. The number of redacted records alone can fall again, when
             a compacted segment is trimmed."""
-            shard, = auditor.verify(*auditor.server())["shards"]
+            shard, = auditor.verify(*auditor.server(), status=(VERIFIED, DELETED))["shards"]
             return shard["start"] > 30 and shard["start"] - seen + shard["redacted"] == 145
 
         until(deleted, "trimming, compaction and erasure")
-        result = auditor.audit()
+        result = auditor.audit(status=DELETED)
         shard, = result["shards"]
         assert shard["unseen_records"] == shard["start"] - seen > 0
         assert shard["unseen_payloads"] >= 75
         assert any("erase" in a["action"] for a in result["operator_actions"])
         assert not any(auditor.audit()["shards"][0][f"unseen_{x}"] for x in ("records", "payloads"))
-        auditor.run("export", *auditor.server(), work_dir / "bundle")
-        assert auditor.verify("--bundle", work_dir / "bundle")["shards"][0]["redacted"] >= 75
+        auditor.run("export", *auditor.server(), work_dir / "bundle", status=DELETED)
+        result = auditor.verify("--bundle", work_dir / "bundle", status=DELETED)
+        assert result["shards"][0]["redacted"] >= 75
 
         def backup_passes():
             """A backup cannot be checked if it falls between a deletion and the next checkpoint."""
             result = auditor.verify("--backup", auditor.back_up("backup"),
-                                    status=(VERIFIED, UNCHECKED))
-            return result["verdict"] == "verified" and result["shards"][0]["redacted"] >= 75
+                                    status=(DELETED, UNCHECKED))
+            return result["verdict"] == "deleted" and result["shards"][0]["redacted"] >= 75
 
         until(backup_passes, "a backup whose deletions are all signed")
     finally:
@@ -788,7 +785,8 @@ def test_verify_polls_a_shard_until_the_timeout(work_dir, fault):
             with subprocess.Popen([BUILD / "quipu-audit", "verify", "--trust", auditor.trust,
                                    *auditor.server(gateway.url), "--timeout", "600"]) as process:
                 try:
-                    until(lambda: gateway.requests["/v1/audit/0/head"] > 3, "repeated requests")
+                    path = "/v1/audit/" + ("signed-cut" if gateway.shards_down else "0/head")
+                    until(lambda: gateway.requests[path] > 3, "repeated requests")
                     assert process.poll() is None
                 finally:
                     process.kill()

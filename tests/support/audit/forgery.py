@@ -1,4 +1,4 @@
-"""Presents a forged history of one shard as a backup, an export bundle or a gateway. Every
+"""Presents a forged history as a backup, an export bundle or a gateway. Every
 checksum is recomputed, so only signatures and the log's own rules can expose the forgery."""
 
 import collections
@@ -259,8 +259,8 @@ class BackupLog(Log):
 
 # ---- Export bundles (docs/reference/audit-files.md)
 
-def write_bundle(path, log):
-    """Writes a bundle that has only the shard of a BackupLog."""
+def _section(log):
+    """Returns the offsets of the shard's entry, and its records, notes and hashes."""
     leaves = log.leaves + log.true_leaves()[len(log.leaves):]
     blocks = b"".join(struct.pack("<II", 1, len(data)) + data
                       for data in (r.encode() for r in log.records))
@@ -269,14 +269,62 @@ def write_bundle(path, log):
     hashes = b"".join(msglog.root((level and log.inner_leaves or leaves)[end - (1 << level):end])
                       for end in range(1, len(leaves) + 1)
                       for level in range((end & -end).bit_length()))
-    entries = [bytes(56)] * log.catalog["shards"]
-    at = 28 + 56 * len(entries)
-    entries[log.shard] = struct.pack("<7Q", 0, log.start, log.end, len(leaves), at,
-                                     at + len(blocks), at + len(blocks) + len(notes))
-    section = blocks + notes + hashes
-    path.write_bytes(b"".join([b"QUIPUAB1", bytes.fromhex(log.catalog["cluster_id"]),
-                               struct.pack("<I", len(entries)), *entries, section,
-                               sha256(entries[log.shard] + section)]))
+    return (0, log.start, log.end, len(leaves)), blocks, notes, hashes
+
+
+def write_bundle(path, logs, cut=b""):
+    """`logs` has a Log for each shard, or None to omit the shard."""
+    entries, sections = b"", b""
+    for log in logs:
+        if not log:
+            entries += bytes(56)
+            continue
+        offsets, blocks, notes, hashes = _section(log)
+        at = 28 + 56 * len(logs) + len(cut) + len(sections)
+        entry = struct.pack("<7Q", *offsets, at, at + len(blocks), at + len(blocks) + len(notes))
+        entries += entry
+        sections += blocks + notes + hashes + sha256(entry, blocks, notes, hashes)
+    cluster = next(filter(None, logs)).checkpoint.origin.split("/")[1]
+    path.write_bytes(b"".join([b"QUIPUAB1", bytes.fromhex(cluster), struct.pack("<I", len(logs)),
+                               entries, cut, sections]))
+
+
+def _read_section(data, entry):
+    first_leaf, start, _, leaf_end, records_at, notes_at, hashes_at = entry
+    assert first_leaf == 0
+    log, blocks, notes = Log(), Reader(data[records_at:notes_at]), Reader(data[notes_at:hashes_at])
+    log.start, log.records, log.signers = start, [], []
+    while blocks.left:
+        log.records += msglog.decode_records(blocks.take(blocks.unpack("<II")[1]))
+    head = Reader(notes.take(*notes.unpack("<I")))
+    _, log.checkpoint, log.witnessed = (note and Note(note) for note in
+                                        (head.varbytes(), head.varbytes(), head.varbytes()))
+    while notes.left:
+        log.signers.append(Note(notes.take(*notes.unpack("<I"))))
+    log.leaves = [data[at:at + 32] for i in range(leaf_end)
+                  for at in [hashes_at + 32 * (2 * i - i.bit_count())]]
+    return log
+
+
+def read_bundle(path):
+    """Returns the arguments of write_bundle() for a bundle that has all shards and leaves."""
+    data = path.read_bytes()
+    n, = struct.unpack_from("<I", data, 24)
+    entries = [struct.unpack_from("<7Q", data, 28 + 56 * i) for i in range(n)]
+    return [_read_section(data, entry) for entry in entries], data[28 + 56 * n:entries[0][4]]
+
+
+def sign_cut(logs, time_s, log_key):
+    """Returns a signed cut of all records of the logs."""
+    _, cluster, _, epoch, _ = logs[0].checkpoint.origin.split("/")
+    origin = f"quipu/{cluster}/cut/{epoch}"
+    lines = "".join(f"{log.end} {msglog.b64(msglog.root(log.true_leaves()))}\n" for log in logs)
+    text = f"{origin}\n{len(logs)}\n{msglog.b64(sha256(lines.encode()))}\ntime {time_s}\n"
+    return f"{lines}\n{text}\n{log_key.sign(origin, text)}".encode()
+
+
+def cut_sizes(cut):
+    return [int(line.split()[0]) for line in cut.split(b"\n\n")[0].splitlines()]
 
 
 # ---- Gateways

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey,
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 MESSAGE, ERASE, TRIM, REDACT, OPERATOR, SIGNERS = 1, 4, 5, 8, 9, 10
-REDACTED, HAS_SOURCE = 1, 2
+REDACTED, HAS_SOURCE, MOVED, MOVED_REDACTED = 1, 2, 4, 8
 
 
 def sha256(*parts):
@@ -69,6 +69,7 @@ class Metadata:
         self.device, self.seq, self.after = r.varint(), r.varint(), r.varint()
         self.mid, self.msg_flags, self.ttl = r.take(16), r.varint(), r.varint()
         self.source = [r.varint() for _ in range(3 if self.flags & HAS_SOURCE else 0)]
+        self.first = [r.varint() for _ in range(4 if self.flags & MOVED else 0)]
         self.headers = r.varbytes()
 
 
@@ -89,7 +90,7 @@ class Record(Metadata):
             bytes([self.kind, flags, self.cls, self.part]), varint(self.time),
             varint(self.lamport), struct.pack("<Q", self.key), varint(self.n),
             struct.pack("<Q", self.sender), *map(varint, (self.device, self.seq, self.after)),
-            self.mid, *map(varint, (self.msg_flags, self.ttl, *self.source)),
+            self.mid, *map(varint, (self.msg_flags, self.ttl, *self.source, *self.first)),
             varbytes(self.headers)])
 
     def content_hash(self):
@@ -127,6 +128,10 @@ def decode_records(data):
             full = Record(Reader(data[position - 2 ** 31:]))
             records.append(full.changed(key=key, n=reader.varint(), msg_flags=reader.varint(),
                                         lamport=full.lamport + reader.varint()))
+            if full.first:
+                shard, offset, lamport, time = full.first
+                records[-1].first = [shard, offset + reader.varint(), lamport + reader.varint(),
+                                     time]
         else:
             records.append(Record(reader))
     return records
@@ -271,6 +276,10 @@ class Key:
     def cosign(self, name, text, time_s):
         signature = self.private.sign(_cosigned_message(text, time_s))
         return f"— {name} {b64(self._id(name, 4) + struct.pack('>Q', time_s) + signature)}\n"
+
+
+def load_key(path):
+    return Key(base64.urlsafe_b64decode(path.read_text().strip() + "="))
 
 
 class Note:

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/os/file.h"
+#include "services/audit/cut.h"
 #include "tools/quipu-audit/reader/bundle.h"
 #include "tools/quipu-audit/reader/offline.h"
 
@@ -114,7 +115,7 @@ static int create_temp(char **name, const char *path, struct err *e)
 }
 
 int bundle_create(struct bundle_writer **out, const char *path, const uint8_t cluster[16],
-		  uint32_t shards, struct err *e)
+		  uint32_t shards, const struct buf *signed_cut, struct err *e)
 {
 	struct bundle_writer *w = xcalloc(1, sizeof *w);
 	struct buf *header = &w->file.pending;
@@ -135,6 +136,7 @@ int bundle_create(struct bundle_writer **out, const char *path, const uint8_t cl
 	buf_put(header, cluster, 16);
 	buf_u32(header, shards);
 	memset(buf_extend(header, (size_t)shards * ENTRY_LEN), 0, (size_t)shards * ENTRY_LEN);
+	buf_put(header, signed_cut->data, signed_cut->len);
 	flush(w, &w->file);
 	w->committed = w->file.position;
 	*out = w;
@@ -405,6 +407,22 @@ static int bundle_verify_checksum(struct source *source, uint32_t shard, struct 
 	return rv;
 }
 
+/* The cut fills the space between the directory and the first section. */
+static int bundle_read_signed_cut(struct source *source, struct buf *out, struct err *e)
+{
+	struct bundle *b = (struct bundle *)source;
+	uint64_t start = HEADER_LEN + (uint64_t)source->shards * ENTRY_LEN, end = b->file.size;
+
+	for (uint32_t i = 0; i < source->shards; i++)
+		if (source->bounds[i].present)
+			end = min_u64(end, b->shard[i].entry[RECORDS_AT]);
+	if (end < start || end - start > AUDIT_CUT_BYTES_MAX)
+		return err_set(e, ERR_CORRUPT, "the signed cut in %s is malformed", b->file.path);
+	return end == start ? 0 :
+			      offline_file_read(&b->file, start, buf_extend(out, end - start),
+						end - start, e);
+}
+
 static void bundle_close(struct source *source)
 {
 	struct bundle *b = (struct bundle *)source;
@@ -462,6 +480,7 @@ static int read_directory(struct bundle *b, struct err *e)
 int source_open_bundle(struct source **out, const char *path, struct err *e)
 {
 	static const struct source_ops ops = { .query = offline_query,
+					       .read_signed_cut = bundle_read_signed_cut,
 					       .verify_checksum = bundle_verify_checksum,
 					       .close = bundle_close };
 	struct bundle *b = xcalloc(1, sizeof *b);

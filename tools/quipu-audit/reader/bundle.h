@@ -11,9 +11,10 @@
 
 struct bundle_writer;
 
-/* Creates a temporary file next to `path`, with mode 0600. Returns 0 or an I/O error. */
+/* Creates a temporary file next to `path`, with mode 0600. `signed_cut` is empty for a bundle of
+ * one shard. Returns 0 or an I/O error. */
 int bundle_create(struct bundle_writer **out, const char *path, const uint8_t cluster[16],
-		  uint32_t shards, struct err *e);
+		  uint32_t shards, const struct buf *signed_cut, struct err *e);
 
 /* `tree` is the frontier of the leaves before the first one that will be added. Discards a shard
  * that has not been ended. */

@@ -85,6 +85,17 @@ void history_advance(struct history *s, uint32_t shard, unsigned keep, uint64_t 
 	s->changed = true;
 }
 
+int history_set_cut(struct history *s, const void *p, size_t n, struct err *e)
+{
+	if (n && n == s->cut_text.len && !memcmp(p, s->cut_text.data, n))
+		return 0;
+	audit_cut_release(&s->cut);
+	buf_clear(&s->cut_text);
+	buf_put(&s->cut_text, p, n);
+	s->changed = true;
+	return audit_cut_parse(&s->cut, p, n, NULL, e);
+}
+
 void history_extend(struct history *s, uint32_t shards)
 {
 	if (shards > s->n_shards)
@@ -122,7 +133,7 @@ static int load_shards(struct history *s, json_t *file, struct err *e)
 {
 	char cluster[33];
 	const char *hex;
-	json_t *shards, *o;
+	json_t *cut = json_object_get(file, "cut"), *shards, *o;
 	int format;
 	size_t i;
 
@@ -133,6 +144,9 @@ static int load_shards(struct history *s, json_t *file, struct err *e)
 		return err_set(e, ERR_FORMAT, "not a state file of format %d", HISTORY_FORMAT);
 	if (strcmp(hex, hex_encode(cluster, s->cluster, sizeof s->cluster)))
 		return err_set(e, ERR_FORMAT, "the trust file is of another cluster");
+	if (cut && history_set_cut(s, json_string_value(cut), json_string_length(cut), e))
+		return ERR_FORMAT;
+	s->changed = false;
 	history_extend(s, (uint32_t)json_array_size(shards));
 	AN(s->shards);
 	json_array_foreach(shards, i, o)
@@ -194,6 +208,8 @@ void history_close(struct history *s)
 		buf_release(&s->shards[i].signers_note);
 	}
 	free(s->shards);
+	buf_release(&s->cut_text);
+	audit_cut_release(&s->cut);
 	if (s->lock >= 0)
 		close(s->lock);
 }
@@ -223,6 +239,8 @@ int history_put(struct buf *out, const struct history *s, struct err *e)
 
 	json_put_u64(&w, "format", HISTORY_FORMAT);
 	json_put_hex(&w, "cluster", s->cluster, sizeof s->cluster);
+	if (s->cut_text.len)
+		json_put_text(&w, "cut", (const char *)s->cut_text.data, s->cut_text.len);
 	json_begin_array(&w, "shards");
 	for (i = 0; i < s->n_shards; i++) {
 		json_t *shard = shard_json(&s->shards[i]);

@@ -1,16 +1,17 @@
 /* The state file of `quipu-audit verify`. Unlike a read position (state.h), it keeps the signed
  * checkpoints themselves, which are the evidence of a fork. The file is a JSON object:
  *
- *   {"format": 1, "cluster": HEX, "shards": [null or SHARD, ...]}
+ *   {"format": 1, "cluster": HEX, "cut": TEXT, "shards": [null or SHARD, ...]}
  *   SHARD: {"checkpoint": NOTE, "signers": NOTE, "seen": OFFSET, "earlier": [[SIZE, ROOT], ...]}
  *
- * A checksum line follows (state_file.h), which only opening and saving handle. The file is
- * trusted, so loading it verifies no signature. */
+ * `cut` is optional. A checksum line follows (state_file.h), which only opening and saving handle.
+ * The file is trusted, so loading it verifies no signature. */
 #ifndef QUIPU_TOOLS_QUIPU_AUDIT_READER_HISTORY_H
 #define QUIPU_TOOLS_QUIPU_AUDIT_READER_HISTORY_H
 
 #include "base/proto/msglog.h"
 #include "services/audit/audit.h"
+#include "services/audit/cut.h"
 
 #define HISTORY_TREES_MAX 32
 
@@ -35,6 +36,8 @@ struct history {
 	uint8_t cluster[16];
 	uint32_t n_shards;
 	struct shard_history *shards;
+	struct buf cut_text; /* The latest signed cut, or empty. */
+	struct audit_cut cut;
 	bool changed; /* since it was loaded or saved */
 };
 
@@ -53,6 +56,9 @@ int history_parse(struct history *s, const void *p, size_t n, struct err *e);
  * prefixes of that checkpoint; the others are forgotten. */
 void history_advance(struct history *s, uint32_t shard, unsigned keep, uint64_t seen,
 		     struct cursor checkpoint, struct cursor signers);
+
+/* Replaces the signed cut. Returns 0 or ERR_FORMAT. */
+int history_set_cut(struct history *s, const void *p, size_t n, struct err *e);
 
 /* Appends the contents of the file. Returns 0, or ERR_FORMAT if a note is not UTF-8. */
 int history_put(struct buf *out, const struct history *s, struct err *e);

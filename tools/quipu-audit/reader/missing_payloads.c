@@ -6,21 +6,16 @@
 #include "base/alloc.h"
 #include "base/map.h"
 #include "base/minmax.h"
-#include "base/os/file.h"
-#include "consensus/fsm/cmd.h"
 #include "log/store/store.h"
 #include "tools/quipu-audit/reader/missing_payloads.h"
+#include "tools/quipu-audit/reader/spill.h"
 
-#include <errno.h>
 #include <stdlib.h>
-#include <string.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #define CHUNK_ENTRIES 4096u		   /* list entries that are read or written at once */
 #define ERASURES_MAX 65536u		   /* erased accounts that force the list to be settled */
 #define WINDOW_BYTES (RETAIN_BITS_MAX + 1) /* one block of the bitmap, at any bit alignment */
-#define SPILL_NAME "a temporary file"
 
 struct entry {
 	uint64_t offset, key;
@@ -58,36 +53,6 @@ void missing_payloads_free(struct missing_payloads *m)
 	free(m);
 }
 
-static int open_temporary(int *fd, struct err *e)
-{
-	const char *dir = getenv("TMPDIR");
-	char *path = xasprintf("%s/quipu-audit-XXXXXX", dir && *dir ? dir : "/tmp");
-	int rv = 0;
-
-	*fd = mkstemp(path);
-	if (*fd < 0 || unlink(path))
-		rv = err_errno(e, errno, "cannot create temporary file %s", path);
-	/* A container may have no writable /tmp. */
-	if (*fd < 0 && !(dir && *dir) && (*fd = memfd_create("quipu-audit", MFD_CLOEXEC)) >= 0)
-		rv = 0;
-	free(path);
-	return rv;
-}
-
-/* Bytes beyond the end of the file read as zeros. */
-static int read_at(int fd, void *p, size_t n, uint64_t position, struct err *e)
-{
-	memset(p, 0, n);
-	if (pread(fd, p, n, (off_t)position) < 0)
-		return err_errno(e, errno, "cannot read " SPILL_NAME);
-	return 0;
-}
-
-static int write_at(int fd, const void *p, size_t n, uint64_t position, struct err *e)
-{
-	return file_pwrite_all(fd, p, n, &position, SPILL_NAME, e);
-}
-
 /* Appends the first n entries of the chunk to the list. */
 static int flush_chunk(struct missing_payloads *m, unsigned n, struct err *e)
 {
@@ -95,12 +60,12 @@ static int flush_chunk(struct missing_payloads *m, unsigned n, struct err *e)
 
 	m->listed += n;
 	m->n_buffered = 0;
-	return write_at(m->list, m->chunk, n * sizeof(struct entry), position, e);
+	return spill_write(m->list, m->chunk, n * sizeof(struct entry), position, e);
 }
 
 static int add_redacted(struct missing_payloads *m, const struct record *r, struct err *e)
 {
-	if (m->bitmap < 0 && (open_temporary(&m->list, e) || open_temporary(&m->bitmap, e)))
+	if (m->bitmap < 0 && (spill_open(&m->list, e) || spill_open(&m->bitmap, e)))
 		return e->code;
 	m->chunk[m->n_buffered++] = (struct entry){ r->offset, r->key };
 	return m->n_buffered == CHUNK_ENTRIES ? flush_chunk(m, CHUNK_ENTRIES, e) : 0;
@@ -121,7 +86,7 @@ static int mark_authorized(struct missing_payloads *m, const struct cmd_retain *
 
 	if (m->bitmap < 0 || offset >= end)
 		return 0;
-	if (read_at(m->bitmap, window, sizeof window, position, e))
+	if (spill_read(m->bitmap, window, sizeof window, position, e))
 		return e->code;
 	for (; offset < end; offset++) {
 		uint64_t bit = offset - m->start - 8 * position;
@@ -129,22 +94,33 @@ static int mark_authorized(struct missing_payloads *m, const struct cmd_retain *
 		if (bit_is_set(c->bytes, offset - block))
 			window[bit / 8] |= (uint8_t)(1u << bit % 8);
 	}
-	return write_at(m->bitmap, window, sizeof window, position, e);
+	return spill_write(m->bitmap, window, sizeof window, position, e);
+}
+
+bool retention_record_decode(const struct record *r, struct buf *storage, struct cmd_retain *out)
+{
+	struct system_cmd c;
+
+	buf_u8(storage, SYSTEM_CMD_RETAIN);
+	buf_put(storage, r->payload, r->payload_len);
+	if (system_cmd_decode(&c, storage->data, storage->len, NULL))
+		return false;
+	*out = c.retain;
+	return out->op == (r->kind == RECORD_TRIM ? RETAIN_TRIM : RETAIN_DEAD) &&
+	       out->end <= r->offset;
 }
 
 static int add_retention(struct missing_payloads *m, const struct record *r, struct err *e)
 {
 	struct buf command = BUF_INIT;
-	struct system_cmd c;
+	struct cmd_retain c;
 	int rv = 0;
 
-	buf_u8(&command, SYSTEM_CMD_RETAIN);
-	buf_put(&command, r->payload, r->payload_len);
-	if (!system_cmd_decode(&c, command.data, command.len, NULL) && c.retain.end <= r->offset) {
-		if (r->kind == RECORD_TRIM && c.retain.op == RETAIN_TRIM)
-			m->trimmed = max_u64(m->trimmed, c.retain.end);
-		else if (r->kind == RECORD_REDACT && c.retain.op == RETAIN_DEAD)
-			rv = mark_authorized(m, &c.retain, e);
+	if (retention_record_decode(r, &command, &c)) {
+		if (r->kind == RECORD_TRIM)
+			m->trimmed = max_u64(m->trimmed, c.end);
+		else
+			rv = mark_authorized(m, &c, e);
 	}
 	buf_release(&command);
 	return rv;
@@ -160,9 +136,8 @@ int missing_payloads_add(struct missing_payloads *m, const struct record *r, str
 		if (m->erasures.len == ERASURES_MAX && missing_payloads_settle(m, &unused, e))
 			return e->code;
 	}
-	/* A slot move also copies records that have no payload. The original's shard has to
-	 * authorize that deletion. */
-	if (r->flags & RECORD_MOVED)
+	/* The signed flag is the reason: this shard never had the payload. */
+	if (r->flags & RECORD_MOVED && r->flags & RECORD_MOVED_REDACTED)
 		return 0;
 	if (r->flags & RECORD_REDACTED)
 		return add_redacted(m, r, e);
@@ -184,7 +159,7 @@ static int filter_chunk(struct missing_payloads *m, unsigned *n, struct err *e)
 
 		if (!i || bit / 8 - position >= sizeof window) {
 			position = bit / 8;
-			if (read_at(m->bitmap, window, sizeof window, position, e))
+			if (spill_read(m->bitmap, window, sizeof window, position, e))
 				return e->code;
 		}
 		if (entry->offset >= m->trimmed && !bit_is_set(window, bit - 8 * position) &&
@@ -206,8 +181,8 @@ static int filter_list(struct missing_payloads *m, uint64_t *first, struct err *
 	for (i = 0; i < total; i += CHUNK_ENTRIES) {
 		unsigned n = (unsigned)min_u64(total - i, CHUNK_ENTRIES);
 
-		if (read_at(m->list, m->chunk, n * sizeof(struct entry), i * sizeof(struct entry),
-			    e) ||
+		if (spill_read(m->list, m->chunk, n * sizeof(struct entry),
+			       i * sizeof(struct entry), e) ||
 		    filter_chunk(m, &n, e))
 			return e->code;
 		if (n && !m->listed)

@@ -5,9 +5,14 @@
 #define QUIPU_TOOLS_QUIPU_AUDIT_READER_MISSING_PAYLOADS_H
 
 #include "base/err.h"
+#include "consensus/fsm/cmd.h"
 #include "log/record.h"
 
 struct missing_payloads;
+
+/* Decodes the payload of a RECORD_TRIM or RECORD_REDACT. *out points into `storage`, which must be
+ * empty and which the caller releases. Returns false if the payload is malformed. */
+bool retention_record_decode(const struct record *r, struct buf *storage, struct cmd_retain *out);
 
 /* What the records so far do and do not authorize. */
 struct missing_summary {

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/minmax.h"
 #include "log/segment/frame.h"
+#include "tools/quipu-audit/reader/missing_payloads.h"
 #include "tools/quipu-audit/reader/reader.h"
 
 #include <inttypes.h>
@@ -34,6 +35,7 @@ const char *finding_name(enum finding_class class)
 		[FINDING_WITNESS] = "witness",
 		[FINDING_ROLLBACK] = "rollback",
 		[FINDING_FORK] = "fork",
+		[FINDING_CUT] = "cut",
 		[FINDING_CHANGED] = "changed",
 		[FINDING_DROPPED] = "dropped",
 		[FINDING_INSERTED] = "inserted",
@@ -82,6 +84,7 @@ static enum finding_class fail_epoch(struct reader *r, uint32_t epoch)
 
 static int query(struct reader *r, struct audit_request request, struct buf *out, struct err *e)
 {
+	request.node = r->node;
 	return source_query(r->source, r->shard, &request, out, e);
 }
 
@@ -112,6 +115,13 @@ void reader_seek(struct reader *r, uint64_t offset)
 	r->state.lamport = 0;
 	r->records.n_read = r->n_verified = 0;
 	r->pending.class = FINDING_NONE;
+	r->gap = (struct gap){ 0 };
+}
+
+void reader_seek_after_gap(struct reader *r, uint64_t offset)
+{
+	reader_seek(r, offset);
+	r->gap = (struct gap){ 0, offset, UINT64_MAX };
 }
 
 /* ---- Checkpoints ------------------------------------------------------------------------- */
@@ -377,6 +387,38 @@ enum finding_class reader_extend_trust(struct reader *r, struct msglog_trust *tr
 	return r->finding.class;
 }
 
+enum finding_class reader_check_cut(struct reader *r, const struct audit_cut *cut)
+{
+	const struct msglog_checkpoint *c = &r->checkpoint;
+	const struct audit_cut_shard *part;
+	enum finding_class class;
+
+	if (r->shard >= cut->n_shards)
+		return FINDING_NONE;
+	part = &cut->shards[r->shard];
+	/* A restored shard needs a moment to sign its new epoch. */
+	if (c->id.epoch != cut->epoch)
+		return fail(r, r->source->live ? FINDING_UNAVAILABLE : FINDING_CUT,
+			    FINDING_NO_OFFSET,
+			    "the checkpoint has epoch %u, but the signed cut has epoch %u",
+			    c->id.epoch, cut->epoch);
+	if (r->end < part->size && r->source->bounds[r->shard].end >= part->size)
+		return fail(r, FINDING_UNAVAILABLE, r->end,
+			    "no accepted checkpoint covers offsets %" PRIu64 " to %" PRIu64
+			    " of the signed cut",
+			    r->end, part->size - 1);
+	if (r->end < part->size)
+		return fail(r, FINDING_CUT, r->end,
+			    "the shard is older than the signed cut, and lacks offsets %" PRIu64
+			    " to %" PRIu64,
+			    r->end, part->size - 1);
+	class = verify_prefix(r, c, part->size, part->root, "cut's");
+	if (class == FINDING_FORK)
+		return fail(r, FINDING_CUT, FINDING_NO_OFFSET,
+			    "the first %" PRIu64 " records differ from the signed cut", part->size);
+	return class;
+}
+
 /* Replaces r->finding if a restore explains it. */
 static void check_for_restore(struct reader *r)
 {
@@ -517,7 +559,8 @@ static struct audit_request page_request(const struct reader *r, uint64_t from)
 				       .from = from,
 				       .size = r->checkpoint.size,
 				       .count = (uint32_t)min_u64(count, read_limit(r) - from),
-				       .max_bytes = (uint32_t)r->page_bytes };
+				       .max_bytes = (uint32_t)r->page_bytes,
+				       .node = r->node };
 }
 
 static void prefetch_page(const struct reader *r, uint64_t from)
@@ -573,9 +616,24 @@ static void shrink_page(struct reader *r)
 
 static enum reader_event skip_to(struct reader *r, uint64_t offset)
 {
-	r->gap_first = r->state.next;
-	r->gap_end = r->state.next = min_u64(offset, read_limit(r));
+	r->gap = (struct gap){ r->state.next, min_u64(offset, read_limit(r)), UINT64_MAX };
+	r->state.next = r->gap.end;
 	return READER_GAP;
+}
+
+static void date_gap(struct gap *gap, const struct record *record)
+{
+	struct buf storage = BUF_INIT;
+	struct cmd_retain trim;
+
+	if (record->offset == gap->end)
+		gap->newest_ms = min_u64(gap->newest_ms, record->time_ms);
+	if (record->kind != RECORD_TRIM)
+		return;
+	if (retention_record_decode(record, &storage, &trim) && trim.base < gap->end &&
+	    gap->end <= trim.end)
+		gap->newest_ms = min_u64(gap->newest_ms, trim.newest_ms);
+	buf_release(&storage);
 }
 
 static enum reader_event handle_page_error(struct reader *r, struct err *e)
@@ -662,5 +720,7 @@ enum reader_event reader_next(struct reader *r, struct record *record)
 	}
 	r->state.lamport = record->lamport;
 	record->offset = r->state.next++;
+	if (r->gap.end)
+		date_gap(&r->gap, record);
 	return READER_RECORD;
 }

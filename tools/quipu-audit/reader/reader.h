@@ -12,6 +12,7 @@
 #define QUIPU_TOOLS_QUIPU_AUDIT_READER_READER_H
 
 #include "log/record.h"
+#include "services/audit/cut.h"
 #include "tools/quipu-audit/reader/source.h"
 #include "tools/quipu-audit/reader/state.h"
 
@@ -28,6 +29,7 @@ enum finding_class {
 	FINDING_WITNESS,   /* The checkpoint lacks the required witness cosignatures. */
 	FINDING_ROLLBACK,  /* The log is older than a checkpoint that was verified before. */
 	FINDING_FORK,	   /* The log does not extend a checkpoint that was verified before. */
+	FINDING_CUT,	   /* The log is older than the source's signed cut, or differs from it. */
 	FINDING_CHANGED,   /* The record at `offset` differs from the signed one. */
 	FINDING_DROPPED,   /* The record at `offset` is missing. */
 	FINDING_INSERTED,  /* The record at `offset` is an addition. */
@@ -55,11 +57,20 @@ static inline bool finding_is_tampering(enum finding_class class)
 	return class >= FINDING_MALFORMED;
 }
 
+/* The offsets [first, end), which the source reports as deleted by retention. */
+struct gap {
+	uint64_t first, end;
+	/* None of them has a later Unix time. Only verified records lower this from UINT64_MAX: the
+	 * one after the gap, and the RECORD_TRIM that has deleted its end. */
+	uint64_t newest_ms;
+};
+
 struct reader {
 	/* The caller may change these after reader_init(). */
 	bool accept_epoch; /* Continue after a restore; see reader_update(). */
 	size_t page_bytes; /* The memory to use for a page; AUDIT_PAGE_BYTES_MAX by default. */
 	uint64_t stop;	   /* reader_next() ends before this offset; UINT64_MAX by default. */
+	uint16_t node;	   /* Read the records from this node's replica, and not from the leader. */
 
 	/* The remaining fields are read-only. */
 	struct source *source;
@@ -82,8 +93,8 @@ struct reader {
 	 * FINDING_FORK it is well-formed, and is the evidence. */
 	struct buf rejected_head;
 
-	uint64_t gap_first, gap_end; /* Set with READER_GAP: the offsets [gap_first, gap_end). */
-	const uint8_t *leaf;	     /* Set with READER_RECORD: the record's leaf hash. */
+	struct gap gap;	     /* That of the latest READER_GAP since reader_seek(), or zeros. */
+	const uint8_t *leaf; /* Set with READER_RECORD: the record's leaf hash. */
 
 	/* Private. */
 	struct buf page, leaves;
@@ -113,8 +124,14 @@ enum finding_class reader_update(struct reader *r, uint64_t min_end);
 enum finding_class reader_extend_trust(struct reader *r, struct msglog_trust *trust,
 				       uint32_t shards);
 
+/* Proves that the verifiable records include the shard's part of `cut`. Requires a successful
+ * reader_update(). Returns FINDING_NONE or the class of r->finding. */
+enum finding_class reader_check_cut(struct reader *r, const struct audit_cut *cut);
+
 /* Makes reader_next() continue at `offset`. */
 void reader_seek(struct reader *r, uint64_t offset);
+/* Like reader_seek(), but takes all earlier offsets as r->gap. */
+void reader_seek_after_gap(struct reader *r, uint64_t offset);
 
 /* Lets a live source start to download the next page, for a caller that reads several shards. */
 void reader_prefetch(const struct reader *r);

@@ -57,6 +57,12 @@ int source_refresh(struct source *s, uint64_t *cut, struct err *e)
 	return s->live ? s->ops->refresh(s, cut, e) : 0;
 }
 
+int source_read_signed_cut(struct source *s, struct buf *out, struct err *e)
+{
+	buf_clear(out);
+	return s->ops->read_signed_cut(s, out, e);
+}
+
 void source_begin_pass(struct source *s)
 {
 	s->checkpoint_timed_out = s->request_timed_out = false;

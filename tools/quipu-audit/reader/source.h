@@ -25,6 +25,7 @@ struct source_bounds {
 	uint64_t start;	  /* The first readable offset. */
 	uint64_t end;	  /* The offset after the last record, whether signed or not. */
 	uint64_t lamport; /* The shard's Lamport clock; live clusters only. */
+	bool renewing; /* The shard has yet to sign the checkpoint that a signed cut asked for. */
 };
 
 struct source {
@@ -78,6 +79,8 @@ struct audit_request {
 	uint64_t size; /* of the tree to which a proof refers */
 	uint32_t count, max_bytes;
 	uint8_t level;
+	uint16_t
+		node; /* whose replica a live source reads records and hashes from; 0: the leader */
 };
 
 /* Replaces `out` with the response to a query. The response to
@@ -93,6 +96,11 @@ void source_prefetch(struct source *s, uint32_t shard, const struct audit_reques
  * up to that timestamp is below its shard's end; this writes to the shards of a live cluster. For
  * other sources the bounds never change, and *cut is UINT64_MAX. */
 int source_refresh(struct source *s, uint64_t *cut, struct err *e);
+
+/* Replaces `out` with the source's signed cut (services/audit/cut.h), or empties it if a backup or
+ * bundle has none. A live cluster takes a new cut, which writes to every shard. This function then
+ * waits briefly for their new checkpoints, and updates s->bounds. */
+int source_read_signed_cut(struct source *s, struct buf *out, struct err *e);
 
 /* Restores the full patience, for a caller that reads the shards again after a timeout. */
 void source_begin_pass(struct source *s);
@@ -120,6 +128,7 @@ struct source_ops {
 	int (*refresh)(struct source *s, uint64_t *cut, struct err *e);
 	int (*commit)(struct source *s, uint32_t shard, const char *group, uint64_t offset,
 		      struct err *e);
+	int (*read_signed_cut)(struct source *s, struct buf *out, struct err *e);
 	void (*close)(struct source *s);
 	int (*verify_checksum)(struct source *s, uint32_t shard, struct err *e);
 };

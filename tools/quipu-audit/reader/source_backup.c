@@ -380,6 +380,15 @@ static int backup_query(struct source *source, uint32_t shard, const struct audi
 	return offline_query(source, shard, request, out, e);
 }
 
+static int backup_read_signed_cut(struct source *source, struct buf *out, struct err *e)
+{
+	const json_t *cut = json_object_get(((struct backup *)source)->catalog, "signed_cut");
+
+	(void)e;
+	buf_put(out, json_string_value(cut), json_string_length(cut));
+	return 0;
+}
+
 static void backup_close(struct source *source)
 {
 	struct backup *b = (struct backup *)source;
@@ -417,7 +426,9 @@ static int load_catalog(const char *dir, json_t **catalog, struct err *e)
 
 int source_open_backup(struct source **out, const char *dir, struct err *e)
 {
-	static const struct source_ops ops = { .query = backup_query, .close = backup_close };
+	static const struct source_ops ops = { .query = backup_query,
+					       .read_signed_cut = backup_read_signed_cut,
+					       .close = backup_close };
 	struct source source = { .ops = &ops, .name = dir };
 	const json_t *entry;
 	const char *cluster;

@@ -35,6 +35,9 @@
 #define OUTAGE_NOTICE_MS 3000
 /* A new leader may briefly lack what the previous one served, so "not found" is retried too. */
 #define NOT_FOUND_PATIENCE_MS 10000
+#define RENEWAL_POLL_MS 50
+#define RENEWAL_WAIT_MS \
+	5000 /* Without a new checkpoint, a shard is complete up to an earlier time. */
 
 struct request {
 	const char *method, *body; /* NULL for GET */
@@ -180,6 +183,8 @@ static void query_to_request(struct request *r, uint32_t shard, const struct aud
 		buf_printf(&b, "&size=%" PRIu64, q->size);
 	if (q->count)
 		buf_printf(&b, "&count=%u", q->count);
+	if (q->node && (q->op == AUDIT_Q_RECORDS || q->op == AUDIT_Q_HASHES))
+		buf_printf(&b, "&node=%u", q->node);
 	*r = (struct request){ 0 };
 	memcpy(r->path, b.data, b.len);
 	buf_release(&b);
@@ -277,7 +282,8 @@ static bool take_prefetched(struct live *l, uint32_t shard, const struct audit_r
 	while (p->state == PREFETCH_ACTIVE)
 		AZ(pthread_cond_wait(&l->changed, &l->lock));
 	found = p->state == PREFETCH_DONE && p->request.from == q->from &&
-		p->request.size == q->size && p->request.count == q->count;
+		p->request.size == q->size && p->request.count == q->count &&
+		p->request.node == q->node;
 	if (found) {
 		struct buf empty = *out;
 
@@ -346,6 +352,7 @@ static bool parse_status(struct source *s, const json_t *o, uint64_t *cut)
 		struct source_bounds *b = &s->bounds[i];
 
 		b->present = true;
+		b->renewing = json_is_true(json_object_get(row, "renewing"));
 		if (!get_number(row, "shard", &shard) || shard != i ||
 		    !get_number(row, "start", &b->start) || !get_number(row, "end", &b->end) ||
 		    !get_number(row, "lamport", &b->lamport))
@@ -403,6 +410,31 @@ static int live_refresh(struct source *s, uint64_t *cut, struct err *e)
 		s->bounds_ms = clock_ms(&clock_real);
 	json_decref(o);
 	buf_release(&response);
+	return rv;
+}
+
+static bool is_renewing(const struct source *s)
+{
+	for (uint32_t i = 0; i < s->shards; i++)
+		if (s->bounds[i].renewing)
+			return true;
+	return false;
+}
+
+static int live_read_signed_cut(struct source *s, struct buf *out, struct err *e)
+{
+	static const struct request request = { .method = "POST",
+						.body = "",
+						.path = "signed-cut" };
+	int rv = send_with_retries((struct live *)s, &request, out, e);
+	uint64_t deadline_ms = clock_ms(&clock_real) + min_u64(s->patience_ms, RENEWAL_WAIT_MS);
+
+	for (unsigned attempt = 0; !rv; attempt++) {
+		rv = live_refresh(s, NULL, e);
+		if (rv || !is_renewing(s) || s->bounds_ms >= deadline_ms)
+			break;
+		rv = source_sleep(backoff_delay(RENEWAL_POLL_MS, RETRY_MAX_MS, attempt), e);
+	}
 	return rv;
 }
 
@@ -475,6 +507,7 @@ int source_open_live(struct source **out, const struct source_live_config *confi
 					       .prefetch = live_prefetch,
 					       .refresh = live_refresh,
 					       .commit = live_commit,
+					       .read_signed_cut = live_read_signed_cut,
 					       .close = live_close };
 	struct live *l = xmalloc(sizeof *l);
 	unsigned i;

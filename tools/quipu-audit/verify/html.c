@@ -17,7 +17,7 @@ static const char head[] =
 	".verdict { border: 1px solid; border-left-width: .5rem; padding: .75rem 1rem }\n"
 	".verdict strong { display: block; font-size: 1.25rem }\n"
 	".verified { color: #0b5a2a; background: #eefaf1 }\n"
-	".incomplete, .restored { color: #6b4300; background: #fff7e3 }\n"
+	".deleted, .incomplete, .restored { color: #6b4300; background: #fff7e3 }\n"
 	".failed { color: #93141b; background: #fff0f0 }\n"
 	"dl { display: grid; grid-template-columns: max-content 1fr; gap: .15rem 1.5rem }\n"
 	"dt { color: #515a64 } dd { margin: 0 }\n"
@@ -39,7 +39,7 @@ static const char *const always_unproved[] = {
 	"That senders and times are true. The server records them, and only recipients can "
 	"authenticate the encrypted content.",
 	"That a logged deletion complied with your retention policy, or that no copy remains.",
-	"That a checkpoint is the latest. An idle shard looks like a withheld checkpoint.",
+	"That no records follow the time up to which the log is complete.",
 };
 
 struct column {
@@ -120,6 +120,7 @@ static void put_verdict(struct buf *out, const json_t *result)
 		{ "Source", "source", "" },
 		{ "Cluster", "cluster", "" },
 		{ "Time of the audit", "time", "" },
+		{ "Complete up to", "complete_until", "" },
 		{ "Records verified", "records", "" },
 		{ "SHA-256 of the trust file", "trust_sha256", "" },
 		{ "State file", "state", "" },
@@ -145,13 +146,10 @@ static void put_verdict(struct buf *out, const json_t *result)
 void result_put_html(struct buf *out, const json_t *result)
 {
 	static const struct column findings[] = {
-		{ "Shard", "shard", "number" },
-		{ "Offset", "offset", "number" },
-		{ "Before offset", "offset_end", "number" },
-		{ "Check", "check", "time" },
-		{ "Finding", "message", "" },
-		{ "Evidence", "evidence", "code" },
-		{ 0 },
+		{ "Shard", "shard", "number" },	    { "Node", "node", "number" },
+		{ "Offset", "offset", "number" },   { "Before offset", "offset_end", "number" },
+		{ "Check", "check", "time" },	    { "Finding", "message", "" },
+		{ "Evidence", "evidence", "code" }, { 0 },
 	};
 	static const struct column shards[] = {
 		{ "Shard", "shard", "number" },

@@ -21,6 +21,7 @@ static const struct {
 	const char *name, *headline;
 } verdicts[] = {
 	[VERDICT_VERIFIED] = { "verified", "Verified" },
+	[VERDICT_DELETED] = { "deleted", "Records are missing" },
 	[VERDICT_INCOMPLETE] = { "incomplete", "Could not check" },
 	[VERDICT_RESTORED] = { "restored", "Restored from a backup" },
 	[VERDICT_FAILED] = { "failed", "Verification failed" },
@@ -81,11 +82,47 @@ void result_release(struct audit_result *result)
 {
 	uint32_t i;
 
-	for (i = 0; i < result->tool->trust.shards; i++)
+	for (i = 0; i < result->tool->trust.shards; i++) {
 		free(result->shards[i].outcome.evidence);
+		free(result->shards[i].replicas);
+	}
 	free(result->shards);
 	json_decref(result->operator_actions);
 	json_decref(result->signer_changes);
+}
+
+bool outcome_report(struct outcome *outcome, enum verdict verdict, const char *check,
+		    uint64_t offset, const char *fmt, ...)
+{
+	va_list args;
+
+	if (outcome->check && outcome->verdict >= verdict)
+		return false;
+	free(outcome->evidence);
+	*outcome = (struct outcome){ .verdict = verdict, .check = check, .offset = offset };
+	va_start(args, fmt);
+	vsnprintf(outcome->message, sizeof outcome->message, fmt, args);
+	va_end(args);
+	return true;
+}
+
+bool outcome_report_finding(struct outcome *outcome, const struct finding *f)
+{
+	return outcome_report(outcome,
+			      finding_is_tampering(f->class) ? VERDICT_FAILED :
+			      f->class == FINDING_EPOCH	     ? VERDICT_RESTORED :
+							       VERDICT_INCOMPLETE,
+			      finding_name(f->class), f->offset, "%s", f->message);
+}
+
+static enum verdict shard_verdict(const struct shard_result *s)
+{
+	enum verdict worst = s->outcome.verdict;
+
+	for (unsigned i = 0; i < s->n_replicas; i++)
+		if (s->replicas[i].verdict > worst)
+			worst = s->replicas[i].verdict;
+	return worst;
 }
 
 enum verdict result_verdict(const struct audit_result *result)
@@ -94,8 +131,8 @@ enum verdict result_verdict(const struct audit_result *result)
 	uint32_t i;
 
 	for (i = result->tool->first_shard; i < result->tool->end_shard; i++)
-		if (result->shards[i].outcome.verdict > worst)
-			worst = result->shards[i].outcome.verdict;
+		if (shard_verdict(&result->shards[i]) > worst)
+			worst = shard_verdict(&result->shards[i]);
 	return worst;
 }
 
@@ -177,18 +214,20 @@ static void describe_signers(json_t *event, struct source *source, uint32_t shar
 	buf_release(&b);
 }
 
-void result_add_event(struct audit_result *result, uint32_t shard, const struct record *r)
+bool result_add_event(struct audit_result *result, uint32_t shard, const struct record *r)
 {
 	json_t *list = r->kind == RECORD_OPERATOR ? result->operator_actions :
 						    result->signer_changes;
 	json_t *event = json_pack("{s:o,s:I,s:I}", "time", result_time(r->time_ms / 1000), "shard",
 				  (json_int_t)shard, "offset", (json_int_t)r->offset);
 	size_t at = json_array_size(list);
+	bool new_epoch;
 
 	if (r->kind == RECORD_OPERATOR)
 		describe_action(event, r);
 	else
 		describe_signers(event, result->tool->source, shard, r);
+	new_epoch = json_object_get(event, "previous_epoch");
 	/* The list is in time order, and keeps the latest events. */
 	while (at &&
 	       strcmp(get_text(json_array_get(list, at - 1), "time"), get_text(event, "time")) > 0)
@@ -198,6 +237,7 @@ void result_add_event(struct audit_result *result, uint32_t shard, const struct 
 		json_array_remove(list, 0);
 		result->omitted_events++;
 	}
+	return new_epoch;
 }
 
 /* ---- JSON -------------------------------------------------------------------------------- */
@@ -205,7 +245,7 @@ void result_add_event(struct audit_result *result, uint32_t shard, const struct 
 static json_t *shard_json(uint32_t shard, const struct shard_result *s)
 {
 	json_t *o = json_pack("{s:I,s:s}", "shard", (json_int_t)shard, "verdict",
-			      verdicts[s->outcome.verdict].name);
+			      verdicts[shard_verdict(s)].name);
 	struct buf root = BUF_INIT;
 
 	set_number(o, "records", s->records);
@@ -239,6 +279,8 @@ static json_t *finding_json(uint32_t shard, const struct outcome *f)
 			      verdicts[f->verdict].name, "check", f->check, "message",
 			      text("%s", f->message));
 
+	if (f->node)
+		set_number(o, "node", f->node);
 	if (f->offset != FINDING_NO_OFFSET)
 		set_number(o, "offset", f->offset);
 	if (f->offset_end)
@@ -257,10 +299,15 @@ static json_t *findings_json(const struct audit_result *result)
 
 	for (verdict = VERDICT_FAILED; verdict >= VERDICT_VERIFIED; verdict--)
 		for (i = result->tool->first_shard; i < result->tool->end_shard; i++) {
-			const struct outcome *f = &result->shards[i].outcome;
+			const struct shard_result *s = &result->shards[i];
 
-			if (f->check && (int)f->verdict == verdict)
-				json_array_append_new(list, finding_json(i, f));
+			for (unsigned k = 0; k <= s->n_replicas; k++) {
+				const struct outcome *f = k < s->n_replicas ? &s->replicas[k] :
+									      &s->outcome;
+
+				if (f->check && (int)f->verdict == verdict)
+					json_array_append_new(list, finding_json(i, f));
+			}
 		}
 	return list;
 }
@@ -270,6 +317,7 @@ static bool share_line(const json_t *a, const json_t *b)
 {
 	return !json_object_get(a, "offset") && !json_object_get(b, "offset") &&
 	       !json_object_get(a, "evidence") && !json_object_get(b, "evidence") &&
+	       !json_object_get(a, "node") && !json_object_get(b, "node") &&
 	       !strcmp(get_text(a, "message"), get_text(b, "message"));
 }
 
@@ -315,18 +363,20 @@ static json_t *shared_text(const json_t *findings, size_t index)
 static json_t *finding_text(const json_t *findings, size_t index)
 {
 	const json_t *f = json_array_get(findings, index), *other;
-	char place[80] = "";
+	char node[32] = "", place[80] = "";
 	size_t i;
 
 	json_array_foreach(findings, i, other)
 		if (i != index && share_line(f, other))
 			return i < index ? NULL : shared_text(findings, index);
+	if (json_object_get(f, "node"))
+		snprintf(node, sizeof node, " on node %" PRIu64, get_number(f, "node"));
 	if (get_number(f, "offset_end") > get_number(f, "offset") + 1)
 		snprintf(place, sizeof place, ", between offsets %" PRIu64 " and %" PRIu64,
 			 get_number(f, "offset"), get_number(f, "offset_end") - 1);
 	else if (json_object_get(f, "offset"))
 		snprintf(place, sizeof place, ", offset %" PRIu64, get_number(f, "offset"));
-	return text("Shard %" PRIu64 "%s: %s", get_number(f, "shard"), place,
+	return text("Shard %" PRIu64 "%s%s: %s", get_number(f, "shard"), node, place,
 		    get_text(f, "message"));
 }
 
@@ -359,6 +409,10 @@ static json_t *notes_json(const struct audit_result *result, const json_t *shard
 		  total(shards, "unseen_payloads"));
 	add_count(notes, "Newest records that no accepted checkpoint covers",
 		  total(shards, "unverified"));
+	add_count(notes, "Copies whose originals were deleted before this run read them",
+		  result->uncompared_copies);
+	add_count(notes, "Copies whose originals a restore has lost", result->orphaned_copies);
+	add_count(notes, "Copies whose originals were not verified", result->pending_copies);
 	add_count(notes, "Shards that were not read", t->trust.shards - json_array_size(shards));
 	add_count(notes, "Shards that were verified before, but are not in the source",
 		  result->lost_shards);
@@ -367,6 +421,10 @@ static json_t *notes_json(const struct audit_result *result, const json_t *shard
 	if (!t->verify.history)
 		json_array_append_new(notes, text("Without --state, a rollback or a fork since an "
 						  "earlier audit is not detected."));
+	if (t->cut.n_shards && !t->trust.has_log_key)
+		json_array_append_new(
+			notes, text("The trust file has no log key, so the signature of the cut "
+				    "was not checked."));
 	if (!t->trust.witness_quorum)
 		json_array_append_new(notes, text("The trust file requires no witnesses, so other "
 						  "readers may have been shown another history."));
@@ -387,8 +445,22 @@ static void describe_last_restore(char *out, size_t size, const struct audit_res
 				 get_text(event, "time"), get_number(event, "epoch"));
 }
 
+/* Returns the time before which no record is withheld, or NULL if the audit has not shown one. The
+ * gateway dates the cut, so the replicas' timestamps are what limits a dishonest gateway. */
+static json_t *complete_until_json(const struct audit_result *result)
+{
+	const struct tool *t = result->tool;
+	uint64_t time_s = t->cut.n_shards ? t->cut.time_s : UINT64_MAX;
+
+	if (result_verdict(result) > VERDICT_DELETED)
+		return NULL;
+	for (uint32_t i = t->first_shard; i < t->end_shard; i++)
+		time_s = min_u64(time_s, result->shards[i].complete_s);
+	return result_time(time_s);
+}
+
 static json_t *summary_json(const struct audit_result *result, const json_t *shards,
-			    const json_t *findings)
+			    const json_t *findings, const char *until)
 {
 	uint64_t records = total(shards, "records");
 	char restore[128] = "";
@@ -398,10 +470,15 @@ static json_t *summary_json(const struct audit_result *result, const json_t *sha
 	case VERDICT_VERIFIED:
 		/* An accepted restore is the only finding that leaves this verdict. */
 		return text("%" PRIu64 " %s signed checkpoints, and every deletion is logged "
-			    "(shards read: %zu of %u).%s",
+			    "(shards read: %zu of %u).%s The log is complete up to %s.",
 			    records, records == 1 ? "record matches the" : "records match the",
 			    json_array_size(shards), result->tool->trust.shards,
-			    json_array_size(findings) ? " The restore is accepted." : restore);
+			    json_array_size(findings) ? " The restore is accepted." : restore,
+			    until);
+	case VERDICT_DELETED:
+		return text("Retention has deleted records, and has logged that. The rest of the "
+			    "log is verified, and complete up to %s.",
+			    until);
 	case VERDICT_RESTORED:
 		return text("If the operator confirms the restore, pass --accept-epoch once.");
 	default:
@@ -414,15 +491,17 @@ json_t *result_json(const struct audit_result *result)
 	const struct tool *t = result->tool;
 	enum verdict verdict = result_verdict(result);
 	json_t *shards = json_array(), *findings = findings_json(result);
+	json_t *until = complete_until_json(result);
 	char cluster[33], digest[2 * SHA256_LEN + 1];
 	uint32_t i;
 
 	for (i = t->first_shard; i < t->end_shard; i++)
 		json_array_append_new(shards, shard_json(i, &result->shards[i]));
-	return json_pack("{s:s,s:s,s:o,s:o,s:s,s:o,s:s,s:o?,s:I,s:o,s:o,s:o,s:O,s:O}", "verdict",
-			 verdicts[verdict].name, "headline", verdicts[verdict].headline, "summary",
-			 summary_json(result, shards, findings), "source",
-			 text("%s", t->source->name), "cluster",
+	return json_pack("{s:s,s:s,s:o,s:o?,s:o,s:s,s:o,s:s,s:o?,s:I,s:o,s:o,s:o,s:O,s:O}",
+			 "verdict", verdicts[verdict].name, "headline", verdicts[verdict].headline,
+			 "summary",
+			 summary_json(result, shards, findings, json_string_value(until)),
+			 "complete_until", until, "source", text("%s", t->source->name), "cluster",
 			 hex_encode(cluster, t->trust.cluster, sizeof t->trust.cluster), "time",
 			 result_time(clock_wall_ms(&clock_real) / 1000), "trust_sha256",
 			 hex_encode(digest, t->trust_sha256, SHA256_LEN), "state",

@@ -10,7 +10,13 @@
 #define RESULT_EVENTS_MAX 1000 /* operator actions, and as many signer changes */
 
 /* In ascending order of severity. */
-enum verdict { VERDICT_VERIFIED, VERDICT_INCOMPLETE, VERDICT_RESTORED, VERDICT_FAILED };
+enum verdict {
+	VERDICT_VERIFIED,
+	VERDICT_DELETED,
+	VERDICT_INCOMPLETE,
+	VERDICT_RESTORED,
+	VERDICT_FAILED
+};
 
 /* The outcome of the latest pass over a shard. */
 struct outcome {
@@ -20,15 +26,19 @@ struct outcome {
 	uint64_t offset_end; /* The first bad offset is below this one, unless it is 0. */
 	char message[ERR_MSG_MAX];
 	char *evidence; /* The directory with conflicting checkpoints, or NULL; owned. */
+	uint16_t node;	/* The node whose replica has the finding, or 0. */
 };
 
 struct shard_result {
 	struct outcome outcome;
+	struct outcome *replicas; /* The findings of --replicas; owned. */
+	unsigned n_replicas;
 
 	/* The latest checkpoint with valid signatures. signers_version is 0 if there is none. */
 	struct msglog_checkpoint checkpoint;
 	uint64_t signers_version;
-	uint32_t signed_shards; /* The shard count that the signer set attests. */
+	uint32_t signed_shards; /* The shard count that the signer sets attest. */
+	uint64_t complete_s;	/* The verified records include all that precede this Unix time. */
 	uint64_t start;		/* The first readable offset. */
 	uint64_t unverified;	/* Records of the source after the last verified one. */
 
@@ -48,13 +58,22 @@ struct audit_result {
 	json_t *operator_actions, *signer_changes;
 	uint64_t omitted_events;
 	uint32_t lost_shards; /* Shards of the state file that the source does not have. */
+	/* Copies that were not compared, because the original is deleted, may have been lost in a
+	 * restore, or is newer than the checkpoint of its shard. */
+	uint64_t uncompared_copies, orphaned_copies, pending_copies;
 };
 
 void result_init(struct audit_result *result, const struct tool *t);
 void result_release(struct audit_result *result);
 
-/* Notes a verified RECORD_OPERATOR or RECORD_SIGNERS. */
-void result_add_event(struct audit_result *result, uint32_t shard, const struct record *r);
+/* Records a finding, unless there is one of at least that severity. Returns true if it did. */
+bool outcome_report(struct outcome *outcome, enum verdict verdict, const char *check,
+		    uint64_t offset, const char *fmt, ...) __attribute__((format(printf, 5, 6)));
+/* The same for a finding of a reader. */
+bool outcome_report_finding(struct outcome *outcome, const struct finding *f);
+
+/* Notes a verified RECORD_OPERATOR or RECORD_SIGNERS. Returns true if it starts a new epoch. */
+bool result_add_event(struct audit_result *result, uint32_t shard, const struct record *r);
 
 /* Returns the most severe verdict of any shard. */
 enum verdict result_verdict(const struct audit_result *result);

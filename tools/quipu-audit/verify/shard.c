@@ -5,6 +5,7 @@
  * Retention appends that record before it deletes anything, but the record may be newer than the
  * checkpoint that is being verified. A deletion is therefore a failure only after reading up to an
  * end of the log that the source reported after the deletion was observed. */
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
 #include "tools/quipu-audit/reader/missing_payloads.h"
@@ -12,7 +13,6 @@
 #include "tools/quipu-audit/verify/trees.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -23,6 +23,7 @@ struct pass {
 	struct verifier *v;
 	struct source *source;
 	uint32_t shard;
+	uint16_t node; /* Set in a pass of --replicas, which only yields an outcome. */
 	const struct shard_history *history;
 	struct shard_position *position;
 	struct shard_result *result;
@@ -31,6 +32,7 @@ struct pass {
 	struct missing_payloads *missing;
 	struct missing_summary summary;
 	uint64_t deleted;     /* The source has claimed that the records before this are deleted. */
+	uint64_t newest_ms;   /* The time of the last record that was read. */
 	uint64_t seen;	      /* Earlier runs have read the records before this. */
 	unsigned n_prefixes;  /* Trees of the history that the log is known to extend. */
 	bool older;	      /* The source is a copy from before the history's checkpoint. */
@@ -38,22 +40,12 @@ struct pass {
 	uint64_t restore_end; /* The restored records end at or before this offset. */
 };
 
-/* Records a finding, unless there is a more severe one. Returns false. */
-static __attribute__((format(printf, 5, 6))) bool report(struct pass *p, enum verdict verdict,
-							 const char *check, uint64_t offset,
-							 const char *fmt, ...)
-{
-	struct outcome *outcome = &p->result->outcome;
-	va_list args;
-
-	if (outcome->check && outcome->verdict >= verdict)
-		return false;
-	*outcome = (struct outcome){ .verdict = verdict, .check = check, .offset = offset };
-	va_start(args, fmt);
-	vsnprintf(outcome->message, sizeof outcome->message, fmt, args);
-	va_end(args);
-	return false;
-}
+/* Records a finding, unless there is a more severe one. Evaluates to false. */
+#define report(p, ...)                                              \
+	({                                                          \
+		outcome_report(&(p)->result->outcome, __VA_ARGS__); \
+		false;                                              \
+	})
 
 static bool report_error(struct pass *p, const struct err *e)
 {
@@ -137,11 +129,8 @@ static bool report_finding(struct pass *p)
 {
 	const struct finding *f = &p->reader.finding;
 
-	report(p,
-	       finding_is_tampering(f->class) ? VERDICT_FAILED :
-	       f->class == FINDING_EPOCH      ? VERDICT_RESTORED :
-						VERDICT_INCOMPLETE,
-	       finding_name(f->class), f->offset, "%s", f->message);
+	if (!outcome_report_finding(&p->result->outcome, f))
+		return false;
 	if (f->class == FINDING_TREE)
 		locate_forged_hashes(p);
 	if (f->class == FINDING_FORK)
@@ -173,6 +162,7 @@ static enum finding_class open_reader(struct pass *p, bool with_history)
 		    with_history ? &previous : NULL);
 	/* check_restore() decides whether a new epoch is acceptable. */
 	p->reader.accept_epoch = true;
+	p->reader.node = p->node;
 	return reader_update(&p->reader, 0);
 }
 
@@ -305,23 +295,39 @@ static void count_gap(struct pass *p, uint64_t first, uint64_t end)
 	p->deleted = max_u64(p->deleted, end);
 }
 
-static void count_record(struct pass *p, const struct record *r)
+/* A checkpoint does not name its signer set, so a source can pair it with an earlier set that has
+ * the same keys and attests fewer shards. The log has the later sets too. */
+static void count_signers(struct pass *p, const struct record *r)
 {
-	bool redacted = r->flags & RECORD_REDACTED;
 	struct msglog_signers set;
 
-	if (r->offset < p->position->counted)
+	if (msglog_signers_parse(&set, r->payload, r->payload_len, NULL))
 		return;
+	p->result->signed_shards = (uint32_t)max_u64(p->result->signed_shards,
+						     msglog_signed_shards(&set));
+	if (p->restored && set.id.epoch > p->history->id.epoch)
+		p->restore_end = min_u64(p->restore_end, r->offset);
+}
+
+static int count_record(struct pass *p, const struct record *r, struct err *e)
+{
+	bool redacted = r->flags & RECORD_REDACTED;
+
+	if (r->offset < p->position->counted)
+		return 0;
 	p->position->counted = r->offset + 1;
 	p->result->records++;
 	p->result->redacted += redacted;
 	p->result->unseen_payloads += redacted && r->offset >= p->seen;
-	if (r->kind == RECORD_OPERATOR || r->kind == RECORD_SIGNERS)
-		result_add_event(&p->v->result, p->shard, r);
-	if (p->restored && r->kind == RECORD_SIGNERS &&
-	    !msglog_signers_parse(&set, r->payload, r->payload_len, NULL) &&
-	    set.id.epoch > p->history->id.epoch)
-		p->restore_end = min_u64(p->restore_end, r->offset);
+	if (p->node)
+		return 0;
+	if ((r->kind == RECORD_OPERATOR || r->kind == RECORD_SIGNERS) &&
+	    result_add_event(&p->v->result, p->shard, r))
+		p->position->restore = r->offset;
+	if (r->kind == RECORD_SIGNERS)
+		count_signers(p, r);
+	return p->v->references ? references_add(p->v->references, p->shard, r, p->reader.leaf, e) :
+				  0;
 }
 
 static bool read_records(struct pass *p)
@@ -332,12 +338,12 @@ static bool read_records(struct pass *p)
 
 	while ((event = reader_next(&p->reader, &r)) > READER_END) {
 		if (event == READER_GAP) {
-			count_gap(p, p->reader.gap_first, p->reader.gap_end);
+			count_gap(p, p->reader.gap.first, p->reader.gap.end);
 			continue;
 		}
-		if (missing_payloads_add(p->missing, &r, &e))
+		if (missing_payloads_add(p->missing, &r, &e) || count_record(p, &r, &e))
 			return report_error(p, &e);
-		count_record(p, &r);
+		p->newest_ms = r.time_ms;
 		if (r.offset % PROGRESS_STEP == 0)
 			progress_add(&p->v->progress, PROGRESS_STEP, false);
 	}
@@ -479,6 +485,22 @@ static bool check_checksum(struct pass *p)
 	return !source_verify_checksum(p->source, p->shard, &e) || report_error(p, &e);
 }
 
+static bool check_cut(struct pass *p)
+{
+	return p->node || !reader_check_cut(&p->reader, &p->v->tool->cut) || report_finding(p);
+}
+
+/* The deletions are authorized, but the auditor can no longer see those records. */
+static void check_period(struct pass *p)
+{
+	struct gap gap = { 0, p->reader.gap.end, p->reader.gap.newest_ms };
+	struct outcome *outcome = &p->result->outcome;
+	char text[ERR_MSG_MAX];
+
+	if (tool_misses_records(p->v->tool, gap, p->seen, text))
+		outcome_report(outcome, VERDICT_DELETED, "deleted", FINDING_NO_OFFSET, "%s", text);
+}
+
 static void advance(struct pass *p)
 {
 	struct audit_head head = decode_head(&p->reader.head);
@@ -500,11 +522,18 @@ static void run_pass(struct pass *p, const struct source_bounds *bounds)
 
 	p->missing = missing_payloads_new(p->reader.state.next);
 	passed = read_records(p) && (!live || read_until(p, end)) && settle(p) &&
-		 (live ? check_live_deletions(p) : check_offline_deletions(p)) && check_checksum(p);
+		 (live ? check_live_deletions(p) : check_offline_deletions(p)) && check_cut(p) &&
+		 check_checksum(p);
 	s->checkpoint = p->reader.checkpoint;
 	s->signers_version = p->reader.signers.version;
-	s->signed_shards = msglog_signed_shards(&p->reader.signers);
+	s->signed_shards = (uint32_t)max_u64(s->signed_shards,
+					     msglog_signed_shards(&p->reader.signers));
 	s->start = p->deleted;
+	/* The replicas' timestamps also count records that no witness has cosigned. */
+	if (p->reader.end == s->checkpoint.size)
+		s->complete_s = s->checkpoint.time_s;
+	else if (p->newest_ms)
+		s->complete_s = min_u64(s->checkpoint.time_s, p->newest_ms / 1000);
 	s->unverified = end - min_u64(end, p->reader.end);
 	if (p->restored && !check_restore(p))
 		return;
@@ -520,27 +549,67 @@ static void run_pass(struct pass *p, const struct source_bounds *bounds)
 		report(p, VERDICT_INCOMPLETE, "stale", p->reader.end,
 		       "no witnessed checkpoint covers the records from this offset on, although "
 		       "an earlier audit verified them");
-	else if (passed)
+	else if (passed && !p->node) {
+		check_period(p);
 		advance(p);
+	}
+}
+
+static void verify(struct pass *p)
+{
+	struct source_bounds bounds = p->source->bounds[p->shard];
+
+	p->deleted = bounds.start;
+	p->seen = p->history->seen;
+	p->n_prefixes = p->history->n_trees;
+	if (open_checkpoint(p))
+		run_pass(p, &bounds);
+	missing_payloads_free(p->missing);
+	reader_release(&p->reader);
+}
+
+/* Repeats the checks of the records with those of one node. Earlier audits concern the checkpoint,
+ * which is the same for all replicas. */
+static void verify_replica(struct verifier *v, uint32_t shard, uint16_t node)
+{
+	struct shard_result *total = &v->result.shards[shard], result = { 0 };
+	struct pass p = { .v = v,
+			  .source = v->tool->source,
+			  .shard = shard,
+			  .node = node,
+			  .history = &(struct shard_history){ 0 },
+			  .position = &(struct shard_position){ 0 },
+			  .result = &result };
+
+	if (node >= NODE_ID_LIMIT || node_set_has(&v->unavailable, node))
+		report(&p, VERDICT_INCOMPLETE, finding_name(FINDING_UNAVAILABLE), FINDING_NO_OFFSET,
+		       "the replica was not read, because the node is unavailable");
+	else
+		verify(&p);
+	free(result.outcome.evidence);
+	if (!result.outcome.check)
+		return;
+	if (node < NODE_ID_LIMIT && result.outcome.verdict == VERDICT_INCOMPLETE && !result.records)
+		node_set_add(&v->unavailable, node);
+	result.outcome.node = node;
+	result.outcome.evidence = NULL;
+	total->replicas = xrealloc(total->replicas,
+				   (total->n_replicas + 1) * sizeof *total->replicas);
+	total->replicas[total->n_replicas++] = result.outcome;
 }
 
 void verify_shard(struct verifier *v, uint32_t shard)
 {
-	struct source_bounds bounds = v->tool->source->bounds[shard];
 	struct pass p = { .v = v,
 			  .source = v->tool->source,
 			  .shard = shard,
 			  .history = &v->history.shards[shard],
 			  .position = &v->positions[shard],
-			  .result = &v->result.shards[shard],
-			  .deleted = bounds.start };
+			  .result = &v->result.shards[shard] };
 
-	p.seen = p.history->seen;
-	p.n_prefixes = p.history->n_trees;
 	free(p.result->outcome.evidence);
 	p.result->outcome = (struct outcome){ .verdict = VERDICT_VERIFIED };
-	if (open_checkpoint(&p))
-		run_pass(&p, &bounds);
-	missing_payloads_free(p.missing);
-	reader_release(&p.reader);
+	verify(&p);
+	for (unsigned i = 0; v->tool->verify.replicas && i < p.reader.signers.n; i++)
+		verify_replica(v, shard, p.reader.signers.signer[i].node);
 }

@@ -1,8 +1,9 @@
 /* `quipu-audit verify`: runs passes over the shards, saves the state, and reports the result. */
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "base/minmax.h"
 #include "base/os/file.h"
-#include "tools/quipu-audit/verify/shard.h"
+#include "tools/quipu-audit/verify/copies.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,7 @@
 
 static const int exit_statuses[] = {
 	[VERDICT_VERIFIED] = AUDIT_OK,
+	[VERDICT_DELETED] = AUDIT_INCOMPLETE,
 	[VERDICT_INCOMPLETE] = AUDIT_UNAVAILABLE,
 	[VERDICT_RESTORED] = AUDIT_NEW_EPOCH,
 	[VERDICT_FAILED] = AUDIT_FAILED,
@@ -52,25 +54,49 @@ static bool add_shards(struct verifier *v)
 		history_extend(&v->history, t->end_shard);
 		return true;
 	}
-	if (first->outcome.verdict == VERDICT_VERIFIED) {
-		first->outcome.verdict = finding_is_tampering(f.class) ? VERDICT_FAILED :
-									 VERDICT_INCOMPLETE;
-		first->outcome.check = finding_name(f.class);
-		first->outcome.offset = FINDING_NO_OFFSET;
-		first->outcome.offset_end = 0;
-		memcpy(first->outcome.message, f.message, sizeof f.message);
-	}
+	f.offset = FINDING_NO_OFFSET;
+	outcome_report_finding(&first->outcome, &f);
 	return false;
+}
+
+/* A cut writes to every shard, so --follow keeps the previous one while the cluster is idle. */
+static bool needs_cut(const struct verifier *v)
+{
+	const struct tool *t = v->tool;
+
+	for (uint32_t i = 0; i < t->cut.n_shards; i++)
+		if (t->source->bounds[i].end != v->positions[i].next)
+			return true;
+	return t->cut.n_shards != t->source->shards;
+}
+
+/* The checks that concern all shards. A finding about the cut itself is listed under shard 0. */
+static void verify_cluster(struct verifier *v, const struct finding *cut_finding)
+{
+	struct outcome *first = &v->result.shards[0].outcome;
+	const struct tool *t = v->tool;
+
+	if (cut_finding->class)
+		outcome_report_finding(first, cut_finding);
+	else if (audit_cut_precedes(&t->cut, &v->history.cut))
+		outcome_report(first, VERDICT_INCOMPLETE, "older", FINDING_NO_OFFSET,
+			       "the signed cut is older than the one in the state file");
+	verify_copies(v);
+	if (result_verdict(&v->result) <= VERDICT_DELETED)
+		AZ(history_set_cut(&v->history, t->cut_text.data, t->cut_text.len, NULL));
 }
 
 /* Returns the number of records that it verified. */
 static uint64_t verify_shards(struct verifier *v, bool show_progress)
 {
-	const struct tool *t = v->tool;
+	struct finding cut_finding = { 0 };
+	struct tool *t = v->tool;
 	uint64_t expected = 0, verified = 0;
 	uint32_t i;
 
 	source_begin_pass(t->source);
+	if (needs_cut(v))
+		tool_read_cut(t, &cut_finding);
 	if (t->shard != ALL_SHARDS && !add_shards(v))
 		return 0;
 	for (i = t->first_shard; i < t->end_shard; i++) {
@@ -96,6 +122,8 @@ static uint64_t verify_shards(struct verifier *v, bool show_progress)
 			.message = "the audit was interrupted before it read this shard",
 		};
 	}
+	if (t->shard == ALL_SHARDS)
+		verify_cluster(v, &cut_finding);
 	v->progress.total = v->progress.done = verified;
 	progress_end(&v->progress);
 	return verified;
@@ -163,7 +191,7 @@ static int run_passes(struct verifier *v)
 		if (!t->verify.follow || verdict >= VERDICT_RESTORED)
 			return exit_statuses[verdict];
 		/* The option applies to a restore that has happened, not to future ones. */
-		if (verdict == VERDICT_VERIFIED)
+		if (verdict <= VERDICT_DELETED)
 			t->accept_epoch = false;
 		if (await_next_pass(t, &e))
 			return tool_report_source_error(&e);
@@ -178,11 +206,16 @@ int cmd_verify(struct tool *t)
 
 	if (t->verify.follow && !t->live.n_servers)
 		return cli_usage_error("--follow requires --server");
+	if (t->verify.replicas && (!t->live.n_servers || t->verify.follow))
+		return cli_usage_error(
+			"--replicas requires --server, and cannot be combined with --follow");
 	status = tool_open(t);
 	if (status)
 		return status;
 	result_init(&v.result, t);
 	v.positions = xcalloc(MSGLOG_SHARDS_MAX, sizeof *v.positions);
+	if (t->shard == ALL_SHARDS)
+		v.references = references_new();
 	if (history_open(&v.history, t->verify.history, &t->trust, &e) ||
 	    (t->verify.compare && open_reference(&v, &e)))
 		status = tool_report(AUDIT_USAGE, "%s", e.msg);
@@ -191,6 +224,7 @@ int cmd_verify(struct tool *t)
 	source_close(v.reference);
 	history_close(&v.history);
 	result_release(&v.result);
+	references_free(v.references);
 	free(v.positions);
 	return status;
 }
