@@ -14,6 +14,7 @@ from support.api.device import new_accounts
 from support.api.keyring import Keyring, b64, bundles, claim, publish_keys, rest
 from support.api.traffic import send
 from support.audit import audit_api as api
+from support.audit.forgery import read_bundle, write_bundle
 from support.audit.replay import INTERRUPTED, UNAVAILABLE, Auditor, Follower, bodies
 from support.client.users import Users, security_alerts
 from support.mocks.proxy import Proxy
@@ -163,10 +164,9 @@ def test_old_trust_file_replays_and_verifies_each_message_once(cluster, work_dir
         assert len(json.loads(audit("verify", "--json", *source))["shards"]) == 4
         assert bodies(auditor.replay(source=source)) == sent
 
-    # A bundle whose author has dropped the last shard from the header.
-    with open(work_dir / "bundle", "r+b") as bundle:
-        bundle.seek(24)
-        bundle.write(b"\3")
+    # A bundle whose author has dropped the last shard.
+    logs, cut = read_bundle(work_dir / "bundle")
+    write_bundle(work_dir / "bundle", logs[:3], cut)
     assert "does not contain shard 3" in audit("verify", "--bundle", work_dir / "bundle",
                                                status=UNAVAILABLE)
     auditor.run(source=["--bundle", work_dir / "bundle"], status=UNAVAILABLE)

@@ -108,7 +108,9 @@ def test_log_advances_while_a_snapshot_is_copied(start, work_dir):
 
         @retry_if_file_vanishes
         def large_file_is_incomplete():
-            return any(p.stat().st_size > 2 << 20 for p in dest.glob("0000/seg/*.part"))
+            """The name has the final size. A snapshot from the middle of the sends ends sooner."""
+            return any(2 << 20 < p.stat().st_size < int(p.name.split(".")[4]) - (4 << 20)
+                       for p in dest.glob("0000/seg/*.part"))
 
         until(large_file_is_incomplete, "a snapshot with the new records", 3 * WAIT_S)
         before = catalog(dest)

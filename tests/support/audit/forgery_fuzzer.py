@@ -14,7 +14,7 @@ import time
 
 from support.audit.forgery import BackupLog, cut_sizes, read_bundle, write_bundle, write_catalog
 from support.audit.history import ACCEPTED
-from support.audit.msglog import ERASE, MOVED_REDACTED
+from support.audit.msglog import ERASE, MOVED_REDACTED, REDACT, Reader
 from support.audit.verify import DELETED, FAILED, UNCHECKED, USAGE
 
 
@@ -191,12 +191,20 @@ def cut_time(cut):
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
+def authorizes(entry, offset, key):
+    if entry.kind != REDACT:
+        return entry.kind == ERASE and entry.key == key
+    fields = Reader(entry.payload[1:])
+    base, *_ = (fields.varint() for _ in range(5))
+    return offset >= base and int.from_bytes(fields.varbytes(), "little") >> offset - base & 1
+
+
 def may_lack_payload(log, offset):
-    """Returns True if an honest log has deleted the payload, or has erased its inbox."""
+    """Returns True if an honest log has deleted the payload, or has announced that."""
     if not log.start <= offset < log.end:
         return offset < log.start
     record, *later = log.records[offset - log.start:]
-    return record.payload is None or any(r.kind == ERASE and r.key == record.key for r in later)
+    return record.payload is None or any(authorizes(r, offset, record.key) for r in later)
 
 
 class Fuzzer:
@@ -217,7 +225,8 @@ class Fuzzer:
         return run.returncode
 
     def _difference(self, forgery, result, status):
-        honest = next((s for s in self.sources if s.cut == forgery.cut), None)
+        statement = forgery.cut.split(b"\n\n")[:2]      # without the signatures
+        honest = next((s for s in self.sources if s.cut.split(b"\n\n")[:2] == statement), None)
         if not honest:
             return "no gateway has signed the cut"
         if result["complete_until"] > cut_time(honest.cut):

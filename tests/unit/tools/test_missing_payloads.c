@@ -114,6 +114,17 @@ static void entries_authorize_only_earlier_records(void **state)
 	expect(0, 0);
 }
 
+static void neither_an_erasure_nor_a_move_authorizes_its_own_record(void **state)
+{
+	(void)state;
+	add((struct record){ RECORD_MESSAGE,
+			     RECORD_REDACTED | RECORD_MOVED | RECORD_MOVED_REDACTED });
+	expect(0, 0);
+	add((struct record){ RECORD_ERASE, RECORD_REDACTED, .key = 7 });
+	add((struct record){ RECORD_MESSAGE, RECORD_REDACTED | RECORD_MOVED });
+	expect(2, START + 1);
+}
+
 static void more_erasures_than_fit_in_memory_are_matched(void **state)
 {
 	const uint64_t accounts = 150000, spared = 70001;
@@ -135,6 +146,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(bitmaps_authorize_exactly_their_offsets),
 		TEST(entries_authorize_only_earlier_records),
+		TEST(neither_an_erasure_nor_a_move_authorizes_its_own_record),
 		TEST(more_erasures_than_fit_in_memory_are_matched),
 	};
 

@@ -163,7 +163,7 @@ static int filter_chunk(struct missing_payloads *m, unsigned *n, struct err *e)
 				return e->code;
 		}
 		if (entry->offset >= m->trimmed && !bit_is_set(window, bit - 8 * position) &&
-		    entry->offset >= (uintptr_t)map_get(&m->erasures, entry->key))
+		    entry->offset + 1 >= (uintptr_t)map_get(&m->erasures, entry->key))
 			m->chunk[kept++] = *entry;
 	}
 	*n = kept;
