@@ -118,10 +118,10 @@ static void neither_an_erasure_nor_a_move_authorizes_its_own_record(void **state
 {
 	(void)state;
 	add((struct record){ RECORD_MESSAGE,
-			     RECORD_REDACTED | RECORD_MOVED | RECORD_MOVED_REDACTED });
+			     .flags = RECORD_REDACTED | RECORD_MOVED | RECORD_MOVED_REDACTED });
 	expect(0, 0);
 	add((struct record){ RECORD_ERASE, RECORD_REDACTED, .key = 7 });
-	add((struct record){ RECORD_MESSAGE, RECORD_REDACTED | RECORD_MOVED });
+	add((struct record){ RECORD_MESSAGE, .flags = RECORD_REDACTED | RECORD_MOVED });
 	expect(2, START + 1);
 }
 
