@@ -477,6 +477,8 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 	struct fsm *m = shard_fsm(scan->shard);
 	uint64_t i = record->offset - scan->seg.base, held_key = find_hold(m, record);
 
+	if (record->time_ms > scan->cmd.retain.newest_ms)
+		scan->cmd.retain.newest_ms = record->time_ms;
 	scan->content_bytes += record->content_bytes;
 	if (held_key)
 		scan->held_bytes += record->content_bytes;
