@@ -391,6 +391,11 @@ routes:
     query_example: {from: 0}
     type: application/octet-stream
     errors: [deleted]
+  GET /v1/audit/{shard}/permanent:
+    summary: Get the records of operators' actions, holds and erasures, even if they are trimmed
+    query: {from: u53, size: u53}
+    query_example: {size: 1}
+    type: application/octet-stream
   GET /v1/audit/{shard}/hashes:
     summary: Get the hashes of consecutive subtrees of 2^level records
     query: {level: u32, from: u53, count: u32, node: u32}

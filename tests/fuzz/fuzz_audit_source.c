@@ -123,6 +123,7 @@ static void read_shard(struct source *source, uint32_t shard)
 		{ AUDIT_Q_INCLUSION, b->start, .size = b->end },
 		{ AUDIT_Q_CONSISTENCY, b->end / 3, .size = b->end },
 		{ AUDIT_Q_FIND_TIME, .from = TLOG_SIZE_MAX },
+		{ AUDIT_Q_PERMANENT, .size = b->end },
 		{ .op = AUDIT_Q_HEAD },
 	};
 	struct buf response = BUF_INIT;

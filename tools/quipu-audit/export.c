@@ -168,6 +168,28 @@ static int copy_notes(struct exporter *x)
 						      "the signer sets do not form a chain" });
 }
 
+/* Copies the permanent records before `end`, with their proofs for the final checkpoint. */
+static int copy_permanent(struct exporter *x, uint64_t end)
+{
+	struct reader *r = &x->reader;
+	struct gap gap = r->gap;
+	enum reader_event event;
+	struct record record;
+
+	reader_seek_after_gap(r, end);
+	r->read_permanent = true;
+	r->stop = end;
+	for (uint64_t n = 0; (event = reader_next(r, &record)) == READER_PERMANENT; n++) {
+		if (!n)
+			bundle_add_note(x->bundle, "", 0);
+		bundle_add_note(x->bundle, r->permanent_page.data, r->permanent_page.len);
+	}
+	r->read_permanent = false;
+	r->stop = UINT64_MAX;
+	r->gap = gap;
+	return event == READER_END ? AUDIT_OK : tool_report_finding(&r->finding);
+}
+
 static int check_root(const struct exporter *x)
 {
 	tlog_hash root;
@@ -196,7 +218,8 @@ static int copy_shard(struct exporter *x)
 	reader_seek_after_gap(r, first);
 	if ((status = begin_shard(x, first)) || (status = copy_leaves(x, first)) ||
 	    (status = copy_records(x)) || (status = copy_leaves(x, r->checkpoint.size)) ||
-	    (status = check_root(x)) || (status = copy_notes(x)))
+	    (status = check_root(x)) || (status = copy_notes(x)) ||
+	    (status = copy_permanent(x, first)))
 		return status;
 	bundle_end_shard(x->bundle, r->shard);
 	progress_add(&x->progress, x->records % TICK_RECORDS, false);

@@ -32,13 +32,16 @@ int filter_add_kinds(struct filter *f, const char *list, struct err *e)
 		size_t n = strcspn(list, ",");
 		uint8_t kind = RECORD_MESSAGE;
 
-		while (kind <= RECORD_SIGNERS && (strlen(record_kind_name(kind)) != n ||
-						  strncmp(list, record_kind_name(kind), n)))
+		while (kind <= RECORD_ATTESTATION && (strlen(record_kind_name(kind)) != n ||
+						      strncmp(list, record_kind_name(kind), n)))
 			kind++;
-		if (kind > RECORD_SIGNERS || kind == RECORD_CHECKPOINT || kind == RECORD_FEATURE)
-			return err_set(e, ERR_INVALID,
-				       "expected message, receipt, directory, erase, trim, redact, "
-				       "operator or signers");
+		if (kind > RECORD_ATTESTATION || kind == RECORD_CHECKPOINT ||
+		    kind == RECORD_FEATURE)
+			return err_set(
+				e, ERR_INVALID,
+				"expected message, receipt, directory, erase, trim, redact, "
+				"operator, signers, hold, erase-deferred, erase-committed or "
+				"attestation");
 		f->kinds |= 1u << kind;
 		list += n;
 	} while (*list++);
@@ -72,13 +75,21 @@ int filter_parse_time(uint64_t *time_ms, const char *text, struct err *e)
 		       "as 90m");
 }
 
+bool filter_may_match_permanent(const struct filter *f)
+{
+	for (unsigned kind = 0; kind <= RECORD_ATTESTATION; kind++)
+		if (f->kinds >> kind & 1 && record_is_permanent(kind))
+			return true;
+	return !f->kinds;
+}
+
 bool filter_matches(const struct filter *f, const struct record *r)
 {
 	if (f->moved != !!(r->flags & RECORD_MOVED))
 		return false;
 	if (r->time_ms < f->since_ms || (f->until_ms && r->time_ms >= f->until_ms))
 		return false;
-	if (f->kinds && (r->kind > RECORD_SIGNERS || !(f->kinds >> r->kind & 1)))
+	if (f->kinds && (r->kind > RECORD_ATTESTATION || !(f->kinds >> r->kind & 1)))
 		return false;
 	for (unsigned i = 0; i < f->n_ids; i++)
 		if (r->sender == f->ids[i] || r->key == f->ids[i])

@@ -5,6 +5,7 @@
 #include "base/codec/hex.h"
 #include "base/minmax.h"
 #include "base/proto/msglog.h"
+#include "services/account/account.h"
 #include "tools/lib/display.h"
 #include "tools/quipu-audit/format.h"
 #include "tools/quipu-audit/reader/missing_payloads.h"
@@ -96,7 +97,7 @@ static bool has_detail(const struct record *r)
 	return r->kind > RECORD_DIRECTORY;
 }
 
-/* System records have no sender or message ID. Only an erasure has a recipient. */
+/* System records have no sender or message ID. Holds and erasures have a recipient. */
 static bool has_recipient(const struct record *r)
 {
 	return !has_detail(r) || r->key;
@@ -183,6 +184,26 @@ static void describe_action(struct buf *out, const struct record *r)
 	json_decref(o);
 }
 
+static void describe_hold(struct buf *out, const struct record *r)
+{
+	struct hold hold;
+
+	if (!hold_get(&hold, r->payload, r->payload_len))
+		return;
+	buf_printf(out, "%s the hold %s on %016" PRIx64 "%s", hold.released ? "released" : "placed",
+		   hold.name, hold.account, hold.reason.len ? ": " : "");
+	buf_put(out, hold.reason.data, hold.reason.len);
+}
+
+static void describe_attestation(struct buf *out, const struct record *r)
+{
+	struct msglog_attestation a;
+
+	if (!msglog_attestation_parse(&a, r->payload, r->payload_len, NULL))
+		buf_printf(out, "a replica has carried out the erasures before offset %" PRIu64,
+			   a.note.size);
+}
+
 /* Appends a description of a system record. A double quote is preceded by `escape`; so is a
  * backslash if `escape` is one. */
 static void put_detail(struct buf *out, const struct record *r, char escape)
@@ -191,8 +212,17 @@ static void put_detail(struct buf *out, const struct record *r, char escape)
 
 	if (r->kind == RECORD_ERASE)
 		buf_printf(&text, "erased account %016" PRIx64, r->key);
+	else if (r->kind == RECORD_ERASE_DEFERRED)
+		buf_printf(&text, "a hold on %016" PRIx64 " defers the erasure of %016" PRIx64,
+			   r->sender, r->key);
+	else if (r->kind == RECORD_ERASE_COMMITTED)
+		buf_printf(&text, "ordered the deletion of all payloads of %016" PRIx64, r->key);
 	else if (r->flags & RECORD_REDACTED)
 		buf_puts(&text, "the payload was deleted");
+	else if (r->kind == RECORD_HOLD)
+		describe_hold(&text, r);
+	else if (r->kind == RECORD_ATTESTATION)
+		describe_attestation(&text, r);
 	else if (r->kind == RECORD_TRIM || r->kind == RECORD_REDACT)
 		describe_retention(&text, r);
 	else if (r->kind == RECORD_SIGNERS)

@@ -1,12 +1,14 @@
 /* quipu-audit: replays and verifies a cluster's logs without trusting its operator. This file has
  * the command line. The verification itself is in reader/ and verify/. */
 #include "base/os/process.h"
+#include "tools/lib/duration.h"
 #include "tools/quipu-audit/tool.h"
 
 #include <string.h>
 
 #define TIMEOUT_DEFAULT_S 60
 #define INTERVAL_DEFAULT_S 10
+#define ERASURE_DEADLINE_DEFAULT_S 86400
 
 typedef int (*command_fn)(struct tool *t);
 #define RUN(fn) CLI_HANDLER(command_fn, fn)
@@ -50,6 +52,13 @@ static int set_since(void *settings, const char *value, struct err *e)
 static int set_until(void *settings, const char *value, struct err *e)
 {
 	return filter_parse_time(&filter_of(settings)->until_ms, value, e);
+}
+
+static int set_erasure_deadline(void *settings, const char *value, struct err *e)
+{
+	if (duration_parse(value, &((struct tool *)settings)->verify.erasure_deadline_s))
+		return 0;
+	return err_set(e, ERR_INVALID, "expected a duration such as 90m, 12h or 30d");
 }
 
 static int set_format(void *settings, const char *value, struct err *e)
@@ -117,7 +126,7 @@ static const struct cli_option options[] = {
 	  CLI_CUSTOM(add_group) },
 	{ "kind", 0, "KIND,...",
 	  "Print only these kinds of record: message, receipt, directory, erase, trim, redact, "
-	  "operator or signers.",
+	  "operator, signers, hold, erase-deferred, erase-committed or attestation.",
 	  CLI_CUSTOM(add_kinds) },
 	{ "moved", 0, NULL,
 	  "Print only the copies that slot moves have appended to their target shards. Without "
@@ -167,6 +176,10 @@ static const struct cli_option options[] = {
 	{ "replicas", 0, NULL,
 	  "Also read every shard from each node that signs it, and name the nodes that differ.",
 	  CLI_FLAG(struct tool, verify.replicas) },
+	{ "erasure-deadline", 0, "DURATION",
+	  "An erasure is overdue if it is not complete this long after it, or after the release of "
+	  "a hold that deferred it. The default is 1d.",
+	  CLI_CUSTOM(set_erasure_deadline) },
 	{ "interval", 0, "SECONDS", "The pause between the passes of --follow. The default is 10.",
 	  CLI_NUMBER(struct tool, verify.interval_s, 1, 86400) },
 	{ "offset", 0, "OFFSET", "Prove the record at this offset of --shard.",
@@ -206,7 +219,7 @@ static const struct cli_command commands[] = {
 	{ "verify", "", "Check that the message log has not been altered", RUN(cmd_verify),
 	  .options = SOURCE_OPTIONS
 	  " shard period-since verify-state accept-epoch replicas report compare "
-	  "verify-follow interval json quiet",
+	  "erasure-deadline verify-follow interval json quiet",
 	  .description =
 		  "Checks the signer sets and signatures, every readable record, and that the log "
 		  "authorizes each missing record and payload. Without --shard, it checks all "
@@ -220,6 +233,13 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-audit verify -s https://chat.example.org -c auditor.cred -t trust.txt "
 		     "--state verify.state --report audit.html\n"
 		     "quipu-audit verify --backup /backup -t trust.txt" },
+	{ "certify", "ACCOUNT", "Print a certificate of an account's erasure", RUN(cmd_certify),
+	  .options = SOURCE_OPTIONS " replicas json quiet",
+	  .description =
+		  "Verifies the whole log as `verify` does. If every replica has attested the erasure, "
+		  "and no payload is left in the account's inbox, prints what was destroyed and when, "
+		  "and what remains. Otherwise the exit status is 6.",
+	  .example = "quipu-audit certify 1f0c6a52d93be470 --bundle log.bundle -t trust.txt" },
 	{ "export", "FILE", "Write a bundle that can be verified offline", RUN(cmd_export),
 	  .options = SOURCE_OPTIONS " shard period-since export-state accept-epoch quiet",
 	  .description =
@@ -277,6 +297,7 @@ static const struct cli_program program = {
 		"or refused the credential.\n"
 		"4 The cluster has been restored from a backup; see --accept-epoch.\n"
 		"5 Requested records are missing from the source, usually because of retention.\n"
+		"6 An erasure is overdue, or cannot be certified.\n"
 		"130 A signal stopped the command.\n"
 		"141 The reader of standard output closed it.",
 	.options = options,
@@ -289,6 +310,7 @@ int main(int argc, char **argv)
 			  .shard = ALL_SHARDS,
 			  .replay.to = UINT64_MAX,
 			  .verify.interval_s = INTERVAL_DEFAULT_S,
+			  .verify.erasure_deadline_s = ERASURE_DEADLINE_DEFAULT_S,
 			  .proof.offset = FINDING_NO_OFFSET };
 	struct cli_call call;
 	int status;

@@ -192,7 +192,7 @@ static int advance(struct replay *p, struct stream *s)
 		report_gap(p, s, previous);
 		previous = s->reader.gap;
 	}
-	s->has_record = event == READER_RECORD;
+	s->has_record = event > READER_END;
 	return event == READER_FAILED ? report_finding(p, &s->reader.finding) : AUDIT_OK;
 }
 
@@ -336,6 +336,7 @@ static void open_streams(struct replay *p)
 		*s = (struct stream){ .committed = NOT_COMMITTED };
 		tool_reader_init(t, &s->reader, t->first_shard + p->n_streams);
 		s->reader.stop = p->options->to;
+		s->reader.read_permanent = filter_may_match_permanent(&p->options->filter);
 	}
 	for (uint32_t i = 0; i < n; i++)
 		p->streams[i].reader.page_bytes = min_u64(PAGES_BYTES / n, AUDIT_PAGE_BYTES_MAX);

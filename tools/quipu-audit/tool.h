@@ -17,6 +17,7 @@ enum {
 	AUDIT_UNAVAILABLE = 3,
 	AUDIT_NEW_EPOCH = 4,
 	AUDIT_INCOMPLETE = 5,
+	AUDIT_NOT_ERASED = 6,
 	AUDIT_INTERRUPTED = 130,
 	AUDIT_BROKEN_PIPE = 141,
 };
@@ -35,6 +36,8 @@ struct replay_options {
 struct verify_options {
 	const char *history, *report, *compare; /* paths, or NULL */
 	uint32_t interval_s;
+	uint64_t erasure_deadline_s;
+	uint64_t certify; /* the account of `certify`, or 0 */
 	bool follow, replicas;
 };
 
@@ -114,6 +117,7 @@ int tool_report_source_error(const struct err *e);
 /* The commands, which return the exit status. */
 int cmd_replay(struct tool *t);
 int cmd_verify(struct tool *t);
+int cmd_certify(struct tool *t);
 int cmd_export(struct tool *t);
 int cmd_prove(struct tool *t);
 int cmd_check_proof(struct tool *t);

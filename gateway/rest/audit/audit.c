@@ -286,6 +286,20 @@ static void get_records(struct http_req *r)
 	query_replica(r, audit_read_records(&req, on_records));
 }
 
+static void on_permanent(void *r, const struct audit_read_permanent_response *res)
+{
+	reply_with(r, res->status, &res->log, res->pages, TYPE_BINARY);
+}
+
+static void get_permanent(struct http_req *r)
+{
+	struct audit_read_permanent_request req = { 0 };
+
+	if (parse_shard(r, NULL) && parse_param(r, "from", 0, NUMBER_MAX, &req.from) &&
+	    parse_param(r, "size", 1, NUMBER_MAX, &req.size))
+		call_shard(r, audit_read_permanent(&req, on_permanent));
+}
+
 static void get_hashes(struct http_req *r)
 {
 	struct audit_read_hashes_request req = { 0 };
@@ -517,6 +531,7 @@ static void get_trust(struct http_req *r)
 
 static const struct http_route routes[] = {
 	{ "GET", "/v1/audit/{}/records", get_records, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/permanent", get_permanent, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
 	{ "GET", "/v1/audit/{}/hashes", get_hashes, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
 	{ "GET", "/v1/audit/{}/offset", get_offset, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
 	{ "GET", "/v1/audit/{}/tile/entries/{*}", get_entries, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },

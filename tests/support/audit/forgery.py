@@ -21,7 +21,7 @@ _xxhash.XXH3_64bits.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
 _lz4 = ctypes.CDLL("liblz4.so.1")
 
 PAGE, FRAME_HEADER = 4096, 152
-META, TREE, PENDING_DELETE, LOG_START, SEGMENT, CHECKPOINT = 0, 26, 27, 29, 30, 83
+META, PERMANENT, TREE, PENDING_DELETE, LOG_START, SEGMENT, CHECKPOINT = 0, 12, 26, 27, 29, 30, 83
 NONE = 2 ** 64 - 1
 
 
@@ -41,12 +41,14 @@ class Log:
     """One shard's history. A test changes these attributes:
 
     start, records  the first retained offset, and the records from there on
+    permanent       the permanent records before `start`, by offset
     leaves          the stored leaf hashes, from offset 0
     inner_leaves    if set, the leaves from which a backup or bundle computes the higher levels
     checkpoint, witnessed, signers   Notes; `signers` lists all versions
     """
 
     inner_leaves = None
+    permanent = {}
 
     def true_leaves(self):
         return self.leaves[:self.start] + [r.leaf() for r in self.records]
@@ -63,8 +65,15 @@ class Log:
         return b"".join(varbytes(note.encode() if note else b"") for note in notes)
 
     def page(self, first, count, size):
+        end = min(first + count, size or NONE)
+        return self._encode_page(first, self.records[first - self.start:end - self.start], size)
+
+    def permanent_pages(self, first, size):
+        return [self._encode_page(offset, [record], size)
+                for offset, record in sorted(self.permanent.items()) if first <= offset < size]
+
+    def _encode_page(self, first, records, size):
         """Encodes a struct audit_page (services/audit/audit.h)."""
-        records = self.records[first - self.start:min(first + count, size or NONE) - self.start]
         proof = (msglog.range_proof(self.leaves[:size], first, first + len(records))
                  if size and records else [])
         data = b"".join(r.encode() for r in records)
@@ -123,6 +132,9 @@ class BackupLog(Log):
                        for i in range(self.end)]
         self.checkpoint = Note(self.rows[CHECKPOINT, b"checkpoint"])
         self.witnessed = None
+        self.permanent = {offset: msglog.decode_records(value)[0]
+                          for (table, key), value in self.rows.items() if table == PERMANENT
+                          and (offset := int.from_bytes(key, "big")) < self.start}
         self.signers = [Note(value) for (table, key), value in sorted(self.rows.items())
                         if table == CHECKPOINT and key.startswith(b"s")]
 
@@ -264,8 +276,9 @@ def _section(log):
     leaves = log.leaves + log.true_leaves()[len(log.leaves):]
     blocks = b"".join(struct.pack("<II", 1, len(data)) + data
                       for data in (r.encode() for r in log.records))
-    notes = b"".join(struct.pack("<I", len(note)) + note
-                     for note in (log.head(), *(signers.encode() for signers in log.signers)))
+    pages = log.permanent_pages(0, min(log.checkpoint.number, len(log.leaves)))
+    notes = b"".join(struct.pack("<I", len(note)) + note for note in (
+        log.head(), *(signers.encode() for signers in log.signers), *(pages and [b"", *pages])))
     hashes = b"".join(msglog.root((level and log.inner_leaves or leaves)[end - (1 << level):end])
                       for end in range(1, len(leaves) + 1)
                       for level in range((end & -end).bit_length()))
@@ -299,8 +312,13 @@ def _read_section(data, entry):
     head = Reader(notes.take(*notes.unpack("<I")))
     _, log.checkpoint, log.witnessed = (note and Note(note) for note in
                                         (head.varbytes(), head.varbytes(), head.varbytes()))
+    while notes.left and (note := notes.take(*notes.unpack("<I"))):
+        log.signers.append(Note(note))
+    log.permanent = {}
     while notes.left:
-        log.signers.append(Note(notes.take(*notes.unpack("<I"))))
+        page = Reader(notes.take(*notes.unpack("<I")))
+        offset, *_, length = page.unpack("<QQIII")
+        log.permanent[offset], = msglog.decode_records(page.take(length))
     log.leaves = [data[at:at + 32] for i in range(leaf_end)
                   for at in [hashes_at + 32 * (2 * i - i.bit_count())]]
     return log
@@ -364,6 +382,8 @@ class LyingGateway(http.server.ThreadingHTTPServer):
         if route == "records":
             count = min(query.get("count") or NONE, self.PAGE_RECORDS)
             return 410 if first < log.start else log.page(first, count, size)
+        if route == "permanent":
+            return b"".join(map(varbytes, log.permanent_pages(first, size)))
         if route == "hashes":
             hashes = msglog.subtrees(log.leaves, query["level"])[first:first + query["count"]]
             return b"".join(hashes).ljust(32 * query["count"], b"\0")

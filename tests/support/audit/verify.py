@@ -8,7 +8,7 @@ from support.audit.audit_api import wait_signed
 from support.programs import run_program
 from support.waiting import until
 
-VERIFIED, FAILED, USAGE, UNCHECKED, RESTORED, DELETED = range(6)
+VERIFIED, FAILED, USAGE, UNCHECKED, RESTORED, DELETED, NOT_ERASED = range(7)
 SETTINGS = ["store.segment_size=64KiB", "audit.checkpoint_interval=20ms", "audit.read_rate=0"]
 
 

@@ -263,6 +263,7 @@ void bundle_free(struct bundle_writer *w)
 struct bundle_shard {
 	uint64_t entry[ENTRY_FIELDS];
 	uint64_t block_at, block_first; /* the last block that was read, and its first offset */
+	uint64_t page_at, page_first;	/* the same for the pages of permanent records */
 };
 
 struct bundle {
@@ -295,6 +296,36 @@ static int bundle_read_note(struct offline *o, uint32_t shard, uint64_t version,
 		at += sizeof prefix + n;
 	}
 	return err_set(e, ERR_CORRUPT, "the signed notes in %s are incomplete", b->file.path);
+}
+
+/* The pages are the notes after an empty one. They have their proofs for the bundle's checkpoint. */
+static int bundle_read_permanent(struct offline *o, uint32_t shard, uint64_t from, uint64_t size,
+				 struct buf *page, struct err *e)
+{
+	struct bundle *b = (struct bundle *)o;
+	struct bundle_shard *s = &b->shard[shard];
+	bool in_pages = s->page_at && s->page_first < from;
+	uint8_t start[4 + 8];
+
+	(void)size;
+	for (uint64_t at = in_pages ? s->page_at : s->entry[NOTES_AT]; at < s->entry[HASHES_AT];
+	     at += 4ull + get_u32(start)) {
+		int rv = offline_file_read(&b->file, at, start, sizeof start, e);
+		uint32_t n = get_u32(start);
+
+		if (rv)
+			return rv;
+		if (n > NOTE_BYTES_MAX || (in_pages && n < AUDIT_PAGE_HEADER))
+			return err_set(e, ERR_CORRUPT, "the notes in %s are malformed",
+				       b->file.path);
+		if (in_pages && get_u64(start + 4) >= from) {
+			s->page_at = at;
+			s->page_first = get_u64(start + 4);
+			return offline_file_read(&b->file, at + 4, buf_extend(page, n), n, e);
+		}
+		in_pages |= !n;
+	}
+	return 0;
 }
 
 /* Returns the number of hashes that are stored before the leaf at offset `end`. */
@@ -489,7 +520,8 @@ int source_open_bundle(struct source **out, const char *path, struct err *e)
 	b->offline = (struct offline){ { .ops = &ops, .name = path },
 				       bundle_read_note,
 				       bundle_read_hash,
-				       bundle_read_records };
+				       bundle_read_records,
+				       bundle_read_permanent };
 	rv = offline_file_open(&b->file, path, e);
 	if (!rv)
 		rv = read_directory(b, e);

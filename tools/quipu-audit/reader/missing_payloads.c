@@ -67,7 +67,7 @@ static int add_redacted(struct missing_payloads *m, const struct record *r, stru
 {
 	if (m->bitmap < 0 && (spill_open(&m->list, e) || spill_open(&m->bitmap, e)))
 		return e->code;
-	m->chunk[m->n_buffered++] = (struct entry){ r->offset, r->key };
+	m->chunk[m->n_buffered++] = (struct entry){ r->offset, r->n ? r->key : 0 };
 	return m->n_buffered == CHUNK_ENTRIES ? flush_chunk(m, CHUNK_ENTRIES, e) : 0;
 }
 

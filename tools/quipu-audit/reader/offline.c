@@ -164,6 +164,18 @@ static int query_hashes(struct offline *o, uint32_t shard, const struct audit_re
 	return 0;
 }
 
+static int query_permanent(struct offline *o, uint32_t shard, const struct audit_request *q,
+			   struct buf *out, struct err *e)
+{
+	struct buf page = BUF_INIT;
+	int rv = o->read_permanent(o, shard, q->from, q->size, &page, e);
+
+	if (page.len)
+		buf_lv(out, page.data, page.len);
+	buf_release(&page);
+	return rv;
+}
+
 int offline_query(struct source *s, uint32_t shard, const struct audit_request *q, struct buf *out,
 		  struct err *e)
 {
@@ -179,6 +191,8 @@ int offline_query(struct source *s, uint32_t shard, const struct audit_request *
 		return o->read_note(o, shard, q->from, out, e);
 	case AUDIT_Q_RECORDS:
 		return query_records(o, shard, q, out, e);
+	case AUDIT_Q_PERMANENT:
+		return query_permanent(o, shard, q, out, e);
 	case AUDIT_Q_FIND_TIME:
 		return find_time(o, shard, q->from, out, e);
 	default:

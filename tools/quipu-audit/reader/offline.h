@@ -30,6 +30,9 @@ struct offline {
 	 * error is ignored if the run is not empty. */
 	int (*read_records)(struct offline *o, uint32_t shard, struct record_run *run,
 			    struct err *e);
+	/* Appends the page of the first permanent record in [from, size), if there is one. */
+	int (*read_permanent)(struct offline *o, uint32_t shard, uint64_t from, uint64_t size,
+			      struct buf *page, struct err *e);
 };
 
 int offline_query(struct source *s, uint32_t shard, const struct audit_request *request,

@@ -107,6 +107,7 @@ void reader_release(struct reader *r)
 	buf_release(&r->rejected_head);
 	buf_release(&r->page);
 	buf_release(&r->leaves);
+	buf_release(&r->permanent_pages);
 }
 
 void reader_seek(struct reader *r, uint64_t offset)
@@ -116,6 +117,8 @@ void reader_seek(struct reader *r, uint64_t offset)
 	r->records.n_read = r->n_verified = 0;
 	r->pending.class = FINDING_NONE;
 	r->gap = (struct gap){ 0 };
+	r->permanent_next = 0;
+	r->permanent_rest = (struct cursor){ 0 };
 }
 
 void reader_seek_after_gap(struct reader *r, uint64_t offset)
@@ -284,6 +287,8 @@ static void accept_update(struct reader *r, struct update *u)
 	r->end = u->end;
 	r->new_epoch |= u->new_epoch;
 	r->rewound |= u->rewound;
+	r->permanent_rest =
+		(struct cursor){ 0 }; /* Their proofs are for the previous checkpoint. */
 	r->state.signers.version = u->signers.version;
 	memcpy(r->state.signers.hash, u->signers.hash, HASH);
 	r->state.epoch = u->signers.id.epoch;
@@ -385,6 +390,19 @@ enum finding_class reader_extend_trust(struct reader *r, struct msglog_trust *tr
 			return fail_source(r, FINDING_NO_OFFSET, &e);
 	}
 	return r->finding.class;
+}
+
+enum finding_class reader_get_signers(struct reader *r, uint64_t version,
+				      struct msglog_signers *set)
+{
+	struct update u = { .reader = r };
+	struct err e;
+
+	if (!msglog_signers_verify(set, r->trust, r->shard, &r->state.signers, version,
+				   fetch_signers, &u, &e))
+		return FINDING_NONE;
+	return u.fetch_failed ? fail_source(r, FINDING_NO_OFFSET, &e) :
+				fail(r, FINDING_SIGNERS, FINDING_NO_OFFSET, "%s", e.msg);
 }
 
 enum finding_class reader_check_cut(struct reader *r, const struct audit_cut *cut)
@@ -618,6 +636,8 @@ static enum reader_event skip_to(struct reader *r, uint64_t offset)
 {
 	r->gap = (struct gap){ r->state.next, min_u64(offset, read_limit(r)), UINT64_MAX };
 	r->state.next = r->gap.end;
+	r->permanent_next = r->gap.first;
+	r->permanent_rest = (struct cursor){ 0 };
 	return READER_GAP;
 }
 
@@ -685,10 +705,68 @@ static enum reader_event load_page(struct reader *r)
 	return READER_RECORD;
 }
 
+static bool is_proven_permanent(const struct reader *r, struct audit_page *page,
+				struct record *record)
+{
+	tlog_hash leaf;
+
+	if (page->count != 1 || audit_page_next(page, record) != 1 ||
+	    !record_is_permanent(record->kind) || record->flags & RECORD_REDACTED)
+		return false;
+	record_leaf_hash(record, leaf);
+	return tlog_verify_range(&leaf, page->first, 1, r->checkpoint.size, r->checkpoint.root,
+				 page->proof, page->n_proof);
+}
+
+/* Returns READER_END if the gap has no further permanent record. */
+static enum reader_event next_permanent(struct reader *r, struct record *record)
+{
+	struct audit_request request = { AUDIT_Q_PERMANENT, r->permanent_next,
+					 .size = r->checkpoint.size };
+	struct bytes *bytes = &r->permanent_page;
+	struct audit_page page;
+	struct err e;
+
+	if (!cursor_left(&r->permanent_rest)) {
+		if (query(r, request, &r->permanent_pages, &e)) {
+			err_wrap(&e, "cannot read the permanent records");
+			fail_source(r, r->permanent_next, &e);
+			return READER_FAILED;
+		}
+		r->permanent_rest = cursor_of(r->permanent_pages.data, r->permanent_pages.len);
+	}
+	if (!cursor_left(&r->permanent_rest))
+		return READER_END;
+	bytes->data = cursor_lv(&r->permanent_rest, SIZE_MAX, &bytes->len);
+	if (!bytes->data || audit_page_get(&page, bytes->data, bytes->len, &e) ||
+	    page.first < r->permanent_next) {
+		err_set(&e, ERR_FORMAT, "a page of permanent records is malformed");
+		fail_source(r, r->permanent_next, &e);
+		return READER_FAILED;
+	}
+	if (page.first >= r->gap.end)
+		return READER_END;
+	if (!is_proven_permanent(r, &page, record)) {
+		fail(r, FINDING_CHANGED, page.first,
+		     "the permanent record differs from the one that was signed");
+		check_for_restore(r);
+		return READER_FAILED;
+	}
+	r->permanent_next = page.first + 1;
+	return READER_PERMANENT;
+}
+
 enum reader_event reader_next(struct reader *r, struct record *record)
 {
 	uint64_t start = first_readable(r);
 
+	if (r->read_permanent && r->permanent_next < r->gap.end) {
+		enum reader_event event = next_permanent(r, record);
+
+		if (event != READER_END)
+			return event;
+		r->permanent_next = r->gap.end;
+	}
 	while (r->records.n_read == r->n_verified) {
 		enum reader_event event;
 

@@ -67,10 +67,11 @@ struct gap {
 
 struct reader {
 	/* The caller may change these after reader_init(). */
-	bool accept_epoch; /* Continue after a restore; see reader_update(). */
-	size_t page_bytes; /* The memory to use for a page; AUDIT_PAGE_BYTES_MAX by default. */
-	uint64_t stop;	   /* reader_next() ends before this offset; UINT64_MAX by default. */
-	uint16_t node;	   /* Read the records from this node's replica, and not from the leader. */
+	bool accept_epoch;   /* Continue after a restore; see reader_update(). */
+	bool read_permanent; /* Return READER_PERMANENT too. */
+	size_t page_bytes;   /* The memory to use for a page; AUDIT_PAGE_BYTES_MAX by default. */
+	uint64_t stop;	     /* reader_next() ends before this offset; UINT64_MAX by default. */
+	uint16_t node; /* Read the records from this node's replica, and not from the leader. */
 
 	/* The remaining fields are read-only. */
 	struct source *source;
@@ -95,6 +96,7 @@ struct reader {
 
 	struct gap gap;	     /* That of the latest READER_GAP since reader_seek(), or zeros. */
 	const uint8_t *leaf; /* Set with READER_RECORD: the record's leaf hash. */
+	struct bytes permanent_page; /* Set with READER_PERMANENT: the record with its proof. */
 
 	/* Private. */
 	struct buf page, leaves;
@@ -102,6 +104,9 @@ struct reader {
 	uint32_t n_verified;
 	size_t record_bytes;
 	struct finding pending;
+	uint64_t permanent_next; /* The rest of the gap has yet to be searched. */
+	struct buf permanent_pages;
+	struct cursor permanent_rest;
 };
 
 /* `previous` is the state of an earlier run, or NULL. Reading starts at previous->next, or at 0.
@@ -128,6 +133,11 @@ enum finding_class reader_extend_trust(struct reader *r, struct msglog_trust *tr
  * reader_update(). Returns FINDING_NONE or the class of r->finding. */
 enum finding_class reader_check_cut(struct reader *r, const struct audit_cut *cut);
 
+/* Obtains and verifies an earlier signer set, or the current one. Requires a successful
+ * reader_update(). Returns FINDING_NONE or the class of r->finding. */
+enum finding_class reader_get_signers(struct reader *r, uint64_t version,
+				      struct msglog_signers *set);
+
 /* Makes reader_next() continue at `offset`. */
 void reader_seek(struct reader *r, uint64_t offset);
 /* Like reader_seek(), but takes all earlier offsets as r->gap. */
@@ -143,6 +153,9 @@ enum reader_event {
 	/* The source reports that retention has deleted some records.
 	 * The reader does not check this claim. */
 	READER_GAP = 2,
+	/* A proven permanent record (consensus/fsm/permanent.h) in r->gap. These follow READER_GAP in
+	 * order. The reader does not check that none is omitted. */
+	READER_PERMANENT = 3,
 };
 
 /* Returns the next event. *record and r->leaf point into the reader, until the next call of

@@ -74,6 +74,7 @@ struct audit_request {
 		AUDIT_Q_INCLUSION,
 		AUDIT_Q_CONSISTENCY,
 		AUDIT_Q_FIND_TIME,
+		AUDIT_Q_PERMANENT,
 	} op;
 	uint64_t from; /* where the read starts: a version, an offset, a subtree or a time */
 	uint64_t size; /* of the tree to which a proof refers */

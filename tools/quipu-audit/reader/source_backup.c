@@ -25,10 +25,10 @@
 #define ROW_HEADER 8
 #define ROW_CHECKSUM 8
 #define NUMBERED_KEY_LEN 9 /* a byte, then a big-endian u64 */
-#define TREE_RUNS_MAX 64
+#define TREE_RUNS_MAX (1u << 24)
 
 /* Rows of T_STORE_TREE with one level, one size and consecutive numbers. An intact backup has one
- * run per level, so any row can be found without an index. */
+ * run per level, and one for each kept row among the pruned ones. */
 struct tree_run {
 	uint8_t level;
 	uint64_t first, count, position, stride;
@@ -41,8 +41,11 @@ struct backup_shard {
 
 	struct offline_file rows;
 	uint64_t checkpoint_rows; /* Byte position, or 0 if absent. */
-	struct tree_run runs[TREE_RUNS_MAX];
-	unsigned n_runs;
+	struct tree_run *runs;	  /* In the order of the rows. */
+	unsigned n_runs, runs_cap;
+	/* The byte positions of the first permanent record, or 0, and of the last one that was
+	 * read. */
+	uint64_t permanent_rows, permanent_position, permanent_offset;
 
 	/* The last frame that was read. */
 	struct offline_file segment;
@@ -114,12 +117,12 @@ static bool has_key(const struct row *row, const void *key, size_t n)
 	return row->key_len == n && !memcmp(row->key, key, n);
 }
 
-/* Reads the value into b->value. No row that an audit needs is longer than a note. */
+/* Reads the value into b->value. No row that an audit needs is much longer than a note. */
 static int read_value(struct backup *b, const struct offline_file *f, const struct row *row,
 		      struct err *e)
 {
 	buf_clear(&b->value);
-	if (row->value_len > NOTE_MAX)
+	if (row->value_len > 2 * NOTE_MAX)
 		return err_set(e, ERR_CORRUPT, "the value at byte %" PRIu64 " of %s is too long",
 			       row->value, f->path);
 	return offline_file_read(f, row->value, buf_extend(&b->value, row->value_len),
@@ -130,13 +133,15 @@ static void add_tree_row(struct backup_shard *s, uint64_t position, const struct
 {
 	struct tree_run run = { row->key[0], get_be64(row->key + 1), 1, position,
 				row->next - position };
-	struct tree_run *last = &s->runs[s->n_runs ? s->n_runs - 1 : 0];
+	struct tree_run *last = s->n_runs ? &s->runs[s->n_runs - 1] : NULL;
 
-	if (s->n_runs && last->level == run.level && last->first + last->count == run.first &&
-	    last->stride == run.stride && last->position + last->count * last->stride == position)
+	if (last && last->level == run.level && last->first + last->count == run.first &&
+	    last->stride == run.stride && last->position + last->count * last->stride == position) {
 		last->count++;
-	else if (s->n_runs < TREE_RUNS_MAX)
+	} else if (s->n_runs < TREE_RUNS_MAX && run.level < 64) {
+		ARRAY_MAKE_ROOM(s->runs, s->n_runs, s->runs_cap, 16);
 		s->runs[s->n_runs++] = run;
+	}
 }
 
 /* Finds the rows that queries need, and the first readable offset. */
@@ -154,6 +159,8 @@ static int scan_rows(struct backup *b, struct backup_shard *s, uint64_t *start, 
 			add_tree_row(s, position, &row);
 		else if (row.table == T_CHECKPOINT)
 			s->checkpoint_rows = position;
+		else if (row.table == T_PERMANENT_RECORD && !s->permanent_rows)
+			s->permanent_rows = position;
 		if (row.table == T_STORE_LOG_START && has_key(&row, "trim", 4)) {
 			rv = read_value(b, &s->rows, &row, e);
 			if (rv)
@@ -165,18 +172,29 @@ static int scan_rows(struct backup *b, struct backup_shard *s, uint64_t *start, 
 	return 0;
 }
 
+static int compare_with_run(const void *key, const void *item)
+{
+	const struct tree_run *run = item;
+	uint64_t number = get_be64((const uint8_t *)key + 1);
+	uint8_t level = *(const uint8_t *)key;
+
+	if (level != run->level)
+		return level - run->level;
+	return number < run->first ? -1 : number - run->first >= run->count;
+}
+
 static const void *get_tree_row(void *arg, const void *key, unsigned klen, uint32_t *len)
 {
 	struct backup *b = arg;
 	const struct backup_shard *s = b->current;
-	uint64_t position = 0;
-	const struct tree_run *run;
-	const uint8_t *k = key;
+	const struct tree_run *run =
+		s->n_runs ? bsearch(key, s->runs, s->n_runs, sizeof *run, compare_with_run) : NULL;
+	uint64_t position = run ? run->position +
+					    (get_be64((const uint8_t *)key + 1) - run->first) *
+						    run->stride :
+				  0;
 	struct row row;
 
-	for (run = s->runs; run < s->runs + s->n_runs; run++)
-		if (run->level == k[0] && get_be64(k + 1) - run->first < run->count)
-			position = run->position + (get_be64(k + 1) - run->first) * run->stride;
 	if (!position || read_row(&s->rows, position, &row, NULL) || !has_key(&row, key, klen) ||
 	    read_value(b, &s->rows, &row, NULL))
 		return NULL;
@@ -193,6 +211,39 @@ static bool backup_read_hash(struct offline *o, uint32_t shard, unsigned level, 
 	b->current = &b->shard[shard];
 	tree_read(&tree, level, i, out);
 	return !tree.missing;
+}
+
+static int backup_read_permanent(struct offline *o, uint32_t shard, uint64_t from, uint64_t size,
+				 struct buf *page, struct err *e)
+{
+	struct backup *b = (struct backup *)o;
+	struct backup_shard *s = &b->shard[shard];
+	struct tree_reader tree = { .get = get_tree_row, .arg = b };
+	uint64_t position = s->permanent_position && s->permanent_offset < from ?
+				    s->permanent_position :
+				    s->permanent_rows;
+	struct row row;
+
+	for (; position && position < s->rows.size; position = row.next) {
+		struct buf record = BUF_INIT;
+		int rv = read_row(&s->rows, position, &row, e);
+
+		if (rv || row.table != T_PERMANENT_RECORD || row.key_len != 8 ||
+		    get_be64(row.key) >= size)
+			return rv;
+		if (get_be64(row.key) < from)
+			continue;
+		if (read_value(b, &s->rows, &row, e))
+			return e->code;
+		s->permanent_position = position;
+		s->permanent_offset = get_be64(row.key);
+		b->current = s;
+		buf_put(&record, b->value.data, b->value.len); /* The proof overwrites the value. */
+		audit_page_put_record(page, s->permanent_offset, buf_bytes(&record), size, &tree);
+		buf_release(&record);
+		break;
+	}
+	return 0;
 }
 
 /* Reads a row of T_CHECKPOINT into b->value, which is empty if the row does not exist. */
@@ -395,6 +446,7 @@ static void backup_close(struct source *source)
 
 	for (uint32_t i = 0; i < source->shards; i++) {
 		snap_release(&b->shard[i].manifest);
+		free(b->shard[i].runs);
 		offline_file_close(&b->shard[i].rows);
 		offline_file_close(&b->shard[i].segment);
 	}
@@ -447,7 +499,7 @@ int source_open_backup(struct source **out, const char *dir, struct err *e)
 	source.bounds = xcalloc(source.shards, sizeof *source.bounds);
 	b = xcalloc(1, sizeof *b);
 	b->offline = (struct offline){ source, backup_read_note, backup_read_hash,
-				       backup_read_records };
+				       backup_read_records, backup_read_permanent };
 	b->catalog = catalog;
 	b->shard = xcalloc(source.shards, sizeof *b->shard);
 	json_array_foreach(json_object_get(catalog, "shard"), i, entry) {

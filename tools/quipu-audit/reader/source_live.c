@@ -166,6 +166,9 @@ static void query_to_request(struct request *r, uint32_t shard, const struct aud
 	case AUDIT_Q_RECORDS:
 		buf_printf(&b, "records?from=%" PRIu64, q->from);
 		break;
+	case AUDIT_Q_PERMANENT:
+		buf_printf(&b, "permanent?from=%" PRIu64, q->from);
+		break;
 	case AUDIT_Q_HASHES:
 		buf_printf(&b, "hashes?level=%u&from=%" PRIu64, q->level, q->from);
 		break;

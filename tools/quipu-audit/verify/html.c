@@ -17,7 +17,7 @@ static const char head[] =
 	".verdict { border: 1px solid; border-left-width: .5rem; padding: .75rem 1rem }\n"
 	".verdict strong { display: block; font-size: 1.25rem }\n"
 	".verified { color: #0b5a2a; background: #eefaf1 }\n"
-	".deleted, .incomplete, .restored { color: #6b4300; background: #fff7e3 }\n"
+	".deleted, .overdue, .incomplete, .restored { color: #6b4300; background: #fff7e3 }\n"
 	".failed { color: #93141b; background: #fff0f0 }\n"
 	"dl { display: grid; grid-template-columns: max-content 1fr; gap: .15rem 1.5rem }\n"
 	"dt { color: #515a64 } dd { margin: 0 }\n"
@@ -177,6 +177,13 @@ void result_put_html(struct buf *out, const json_t *result)
 		{ "Details", "details", "code" },
 		{ 0 },
 	};
+	static const struct column erasures[] = {
+		{ "Time", "time", "time" },
+		{ "Account", "account", "code" },
+		{ "State", "state", "time" },
+		{ "Details", "message", "" },
+		{ 0 },
+	};
 	static const struct column changes[] = {
 		{ "Time", "time", "time" },	  { "Shard", "shard", "number" },
 		{ "Offset", "offset", "number" }, { "Signer set", "version", "number" },
@@ -198,6 +205,7 @@ void result_put_html(struct buf *out, const json_t *result)
 	for (i = 0; i < sizeof always_unproved / sizeof *always_unproved; i++)
 		put_element(out, "li", always_unproved[i]);
 	buf_puts(out, "</ul>\n");
+	put_table(out, "Erasures", erasures, json_object_get(result, "erasures"));
 	put_table(out, "Operator actions", actions, json_object_get(result, "operator_actions"));
 	put_table(out, "Signer and epoch changes", changes,
 		  json_object_get(result, "signer_changes"));

@@ -14,7 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TEXT_MAX 1024	   /* bytes of one text from the log */
+#define TEXT_MAX 1024 /* bytes of one text from the log */
+#define ERASURE_NOTES_MAX 10
 #define SHARD_LIST_MAX 400 /* bytes; leaves room for the message within TEXT_MAX */
 
 static const struct {
@@ -22,6 +23,7 @@ static const struct {
 } verdicts[] = {
 	[VERDICT_VERIFIED] = { "verified", "Verified" },
 	[VERDICT_DELETED] = { "deleted", "Records are missing" },
+	[VERDICT_OVERDUE] = { "overdue", "An erasure is overdue" },
 	[VERDICT_INCOMPLETE] = { "incomplete", "Could not check" },
 	[VERDICT_RESTORED] = { "restored", "Restored from a backup" },
 	[VERDICT_FAILED] = { "failed", "Verification failed" },
@@ -87,6 +89,7 @@ void result_release(struct audit_result *result)
 		free(result->shards[i].replicas);
 	}
 	free(result->shards);
+	free(result->erasures);
 	json_decref(result->operator_actions);
 	json_decref(result->signer_changes);
 }
@@ -397,12 +400,53 @@ static void add_count(json_t *notes, const char *label, uint64_t n)
 		json_array_append_new(notes, text("%s: %" PRIu64 ".", label, n));
 }
 
+static json_t *erasure_text(const struct erasure_status *erasure)
+{
+	struct buf b = BUF_INIT;
+	json_t *sentence;
+
+	erasure_describe(&b, erasure);
+	sentence = text("T%.*s.", (int)b.len - 1, (const char *)b.data + 1);
+	buf_release(&b);
+	return sentence;
+}
+
+static json_t *erasures_json(const struct audit_result *result)
+{
+	json_t *list = json_array();
+
+	for (size_t i = 0; i < min_u64(result->n_erasures, RESULT_EVENTS_MAX); i++) {
+		const struct erasure_status *s = &result->erasures[i];
+
+		json_array_append_new(list, json_pack("{s:o,s:o,s:s,s:I,s:o}", "time",
+						      result_time(s->parts->time_ms / 1000),
+						      "account", text("%016" PRIx64, s->account),
+						      "state", erasure_state_name(s->state),
+						      "payloads", (json_int_t)s->payloads,
+						      "message", erasure_text(s)));
+	}
+	return list;
+}
+
+/* The list starts with the erasures that are not complete. */
+static void add_erasure_notes(json_t *notes, const struct audit_result *result)
+{
+	size_t n = 0;
+
+	for (; n < result->n_erasures && result->erasures[n].state != ERASURE_COMPLETE; n++)
+		if (n < ERASURE_NOTES_MAX)
+			json_array_append_new(notes, erasure_text(&result->erasures[n]));
+	add_count(notes, "Further erasures that are not complete",
+		  n - min_u64(n, ERASURE_NOTES_MAX));
+}
+
 /* Returns the limits of this particular audit. */
 static json_t *notes_json(const struct audit_result *result, const json_t *shards)
 {
 	const struct tool *t = result->tool;
 	json_t *notes = json_array();
 
+	add_erasure_notes(notes, result);
 	add_count(notes, "Records that were deleted before this auditor read them",
 		  total(shards, "unseen_records"));
 	add_count(notes, "Payloads that were deleted before this auditor read them",
@@ -452,7 +496,7 @@ static json_t *complete_until_json(const struct audit_result *result)
 	const struct tool *t = result->tool;
 	uint64_t time_s = t->cut.n_shards ? t->cut.time_s : UINT64_MAX;
 
-	if (result_verdict(result) > VERDICT_DELETED)
+	if (result_verdict(result) > VERDICT_OVERDUE)
 		return NULL;
 	for (uint32_t i = t->first_shard; i < t->end_shard; i++)
 		time_s = min_u64(time_s, result->shards[i].complete_s);
@@ -497,7 +541,7 @@ json_t *result_json(const struct audit_result *result)
 
 	for (i = t->first_shard; i < t->end_shard; i++)
 		json_array_append_new(shards, shard_json(i, &result->shards[i]));
-	return json_pack("{s:s,s:s,s:o,s:o?,s:o,s:s,s:o,s:s,s:o?,s:I,s:o,s:o,s:o,s:O,s:O}",
+	return json_pack("{s:s,s:s,s:o,s:o?,s:o,s:s,s:o,s:s,s:o?,s:I,s:o,s:o,s:o,s:o,s:O,s:O}",
 			 "verdict", verdicts[verdict].name, "headline", verdicts[verdict].headline,
 			 "summary",
 			 summary_json(result, shards, findings, json_string_value(until)),
@@ -507,8 +551,9 @@ json_t *result_json(const struct audit_result *result)
 			 hex_encode(digest, t->trust_sha256, SHA256_LEN), "state",
 			 t->verify.history ? text("%s", t->verify.history) : NULL, "records",
 			 (json_int_t)total(shards, "records"), "findings", findings, "notes",
-			 notes_json(result, shards), "shards", shards, "operator_actions",
-			 result->operator_actions, "signer_changes", result->signer_changes);
+			 notes_json(result, shards), "shards", shards, "erasures",
+			 erasures_json(result), "operator_actions", result->operator_actions,
+			 "signer_changes", result->signer_changes);
 }
 
 /* ---- Text -------------------------------------------------------------------------------- */

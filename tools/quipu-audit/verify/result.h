@@ -4,6 +4,7 @@
 #define QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_RESULT_H
 
 #include "tools/quipu-audit/tool.h"
+#include "tools/quipu-audit/verify/erasures.h"
 
 #include <jansson.h>
 
@@ -13,6 +14,7 @@
 enum verdict {
 	VERDICT_VERIFIED,
 	VERDICT_DELETED,
+	VERDICT_OVERDUE, /* Up to this one, the log itself has passed. */
 	VERDICT_INCOMPLETE,
 	VERDICT_RESTORED,
 	VERDICT_FAILED
@@ -61,6 +63,10 @@ struct audit_result {
 	/* Copies that were not compared, because the original is deleted, may have been lost in a
 	 * restore, or is newer than the checkpoint of its shard. */
 	uint64_t uncompared_copies, orphaned_copies, pending_copies;
+	struct erasure_status *erasures; /* from erasures_list(); owned */
+	size_t n_erasures;
+	/* For `certify`: the account's inbox, and what it has sent to others. */
+	uint64_t inbox_records, sent_payloads;
 };
 
 void result_init(struct audit_result *result, const struct tool *t);

@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/minmax.h"
 #include "tools/quipu-audit/reader/missing_payloads.h"
+#include "tools/quipu-audit/verify/certificate.h"
 #include "tools/quipu-audit/verify/shard.h"
 #include "tools/quipu-audit/verify/trees.h"
 
@@ -35,6 +36,7 @@ struct pass {
 	uint64_t newest_ms;   /* The time of the last record that was read. */
 	uint64_t seen;	      /* Earlier runs have read the records before this. */
 	unsigned n_prefixes;  /* Trees of the history that the log is known to extend. */
+	uint64_t omitted;     /* The number of the first permanent record that is missing, or 0. */
 	bool older;	      /* The source is a copy from before the history's checkpoint. */
 	bool restored;	      /* The log is of a later epoch than the history. */
 	uint64_t restore_end; /* The restored records end at or before this offset. */
@@ -163,6 +165,7 @@ static enum finding_class open_reader(struct pass *p, bool with_history)
 	/* check_restore() decides whether a new epoch is acceptable. */
 	p->reader.accept_epoch = true;
 	p->reader.node = p->node;
+	p->reader.read_permanent = !p->node;
 	return reader_update(&p->reader, 0);
 }
 
@@ -321,13 +324,31 @@ static int count_record(struct pass *p, const struct record *r, struct err *e)
 	p->result->unseen_payloads += redacted && r->offset >= p->seen;
 	if (p->node)
 		return 0;
-	if ((r->kind == RECORD_OPERATOR || r->kind == RECORD_SIGNERS) &&
-	    result_add_event(&p->v->result, p->shard, r))
+	certificate_count(&p->v->result, r);
+	if (r->kind == RECORD_SIGNERS && result_add_event(&p->v->result, p->shard, r))
 		p->position->restore = r->offset;
 	if (r->kind == RECORD_SIGNERS)
 		count_signers(p, r);
 	return p->v->references ? references_add(p->v->references, p->shard, r, p->reader.leaf, e) :
 				  0;
+}
+
+/* Passes each record to the erasures once, and checks the numbering of the permanent ones. */
+static bool follow_record(struct pass *p, const struct record *r)
+{
+	struct shard_position *position = p->position;
+	bool permanent = record_is_permanent(r->kind);
+
+	if (p->node || r->offset < position->permanent_end)
+		return true;
+	position->permanent_end = r->offset + 1;
+	if ((permanent || r->kind == RECORD_TRIM) && p->deleted && !p->omitted &&
+	    r->seq > position->permanent + permanent)
+		p->omitted = position->permanent + 1;
+	position->permanent += permanent;
+	if (r->kind == RECORD_OPERATOR)
+		result_add_event(&p->v->result, p->shard, r);
+	return !erasures_add(p->v->erasures, &p->reader, r) || report_finding(p);
 }
 
 static bool read_records(struct pass *p)
@@ -341,6 +362,10 @@ static bool read_records(struct pass *p)
 			count_gap(p, p->reader.gap.first, p->reader.gap.end);
 			continue;
 		}
+		if (!follow_record(p, &r))
+			return false;
+		if (event == READER_PERMANENT)
+			continue;
 		if (missing_payloads_add(p->missing, &r, &e) || count_record(p, &r, &e))
 			return report_error(p, &e);
 		p->newest_ms = r.time_ms;
@@ -485,6 +510,14 @@ static bool check_checksum(struct pass *p)
 	return !source_verify_checksum(p->source, p->shard, &e) || report_error(p, &e);
 }
 
+static bool check_permanent(struct pass *p)
+{
+	return !p->omitted || report(p, VERDICT_FAILED, "permanent", FINDING_NO_OFFSET,
+				     "the source omits permanent record number %" PRIu64
+				     ", which is of an operator's action, a hold or an erasure",
+				     p->omitted);
+}
+
 static bool check_cut(struct pass *p)
 {
 	return p->node || !reader_check_cut(&p->reader, &p->v->tool->cut) || report_finding(p);
@@ -522,8 +555,8 @@ static void run_pass(struct pass *p, const struct source_bounds *bounds)
 
 	p->missing = missing_payloads_new(p->reader.state.next);
 	passed = read_records(p) && (!live || read_until(p, end)) && settle(p) &&
-		 (live ? check_live_deletions(p) : check_offline_deletions(p)) && check_cut(p) &&
-		 check_checksum(p);
+		 (live ? check_live_deletions(p) : check_offline_deletions(p)) &&
+		 check_permanent(p) && check_cut(p) && check_checksum(p);
 	s->checkpoint = p->reader.checkpoint;
 	s->signers_version = p->reader.signers.version;
 	s->signed_shards = (uint32_t)max_u64(s->signed_shards,

@@ -14,6 +14,7 @@ struct shard_position {
 	uint64_t trimmed;	/* Those records authorize deleting the records before this one. */
 	uint64_t counted;	/* The result already counts the offsets before this one. */
 	uint64_t restore;	/* The offset of the latest record that starts an epoch, or 0. */
+	uint64_t permanent, permanent_end; /* The number of permanent records before that offset. */
 };
 
 struct verifier {
@@ -24,7 +25,8 @@ struct verifier {
 	struct progress progress;
 	struct shard_position *positions; /* One per shard. */
 	struct references *references;	  /* NULL with --shard. */
-	struct node_set unavailable;	  /* Nodes whose replicas --replicas no longer waits for. */
+	struct erasures *erasures;
+	struct node_set unavailable; /* Nodes whose replicas --replicas no longer waits for. */
 };
 
 /* Verifies the shard at least up to the end in the source's bounds, and updates its result. If all

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/minmax.h"
 #include "base/os/file.h"
+#include "tools/quipu-audit/verify/certificate.h"
 #include "tools/quipu-audit/verify/copies.h"
 
 #include <stdlib.h>
@@ -10,11 +11,9 @@
 #include <sys/stat.h>
 
 static const int exit_statuses[] = {
-	[VERDICT_VERIFIED] = AUDIT_OK,
-	[VERDICT_DELETED] = AUDIT_INCOMPLETE,
-	[VERDICT_INCOMPLETE] = AUDIT_UNAVAILABLE,
-	[VERDICT_RESTORED] = AUDIT_NEW_EPOCH,
-	[VERDICT_FAILED] = AUDIT_FAILED,
+	[VERDICT_VERIFIED] = AUDIT_OK,	      [VERDICT_DELETED] = AUDIT_INCOMPLETE,
+	[VERDICT_OVERDUE] = AUDIT_NOT_ERASED, [VERDICT_INCOMPLETE] = AUDIT_UNAVAILABLE,
+	[VERDICT_RESTORED] = AUDIT_NEW_EPOCH, [VERDICT_FAILED] = AUDIT_FAILED,
 };
 
 static int open_reference(struct verifier *v, struct err *e)
@@ -82,8 +81,31 @@ static void verify_cluster(struct verifier *v, const struct finding *cut_finding
 		outcome_report(first, VERDICT_INCOMPLETE, "older", FINDING_NO_OFFSET,
 			       "the signed cut is older than the one in the state file");
 	verify_copies(v);
-	if (result_verdict(&v->result) <= VERDICT_DELETED)
+	if (result_verdict(&v->result) <= VERDICT_OVERDUE)
 		AZ(history_set_cut(&v->history, t->cut_text.data, t->cut_text.len, NULL));
+}
+
+/* Judges the erasures as of the time of the source, so that an old bundle keeps its result. A shard's
+ * finding names its latest overdue erasure. */
+static void check_erasures(struct verifier *v)
+{
+	struct audit_result *result = &v->result;
+	const struct tool *t = v->tool;
+	uint64_t now_s = t->cut.n_shards ? t->cut.time_s :
+					   result->shards[t->first_shard].complete_s;
+
+	free(result->erasures);
+	result->erasures = erasures_list(v->erasures, now_s * 1000, &result->n_erasures);
+	for (size_t i = 0; i < result->n_erasures && result->erasures[i].state == ERASURE_OVERDUE;
+	     i++) {
+		const struct erasure_part *first = result->erasures[i].parts;
+		struct buf text = BUF_INIT;
+
+		erasure_describe(&text, &result->erasures[i]);
+		outcome_report(&result->shards[first->shard].outcome, VERDICT_OVERDUE, "erasure",
+			       first->offset, "%.*s", (int)text.len, (const char *)text.data);
+		buf_release(&text);
+	}
 }
 
 /* Returns the number of records that it verified. */
@@ -95,6 +117,7 @@ static uint64_t verify_shards(struct verifier *v, bool show_progress)
 	uint32_t i;
 
 	source_begin_pass(t->source);
+	erasures_begin_pass(v->erasures);
 	if (needs_cut(v))
 		tool_read_cut(t, &cut_finding);
 	if (t->shard != ALL_SHARDS && !add_shards(v))
@@ -124,6 +147,7 @@ static uint64_t verify_shards(struct verifier *v, bool show_progress)
 	}
 	if (t->shard == ALL_SHARDS)
 		verify_cluster(v, &cut_finding);
+	check_erasures(v);
 	v->progress.total = v->progress.done = verified;
 	progress_end(&v->progress);
 	return verified;
@@ -181,6 +205,8 @@ static int run_passes(struct verifier *v)
 		verdict = result_verdict(&v->result);
 		if (source_interrupted() && verdict < VERDICT_RESTORED)
 			return AUDIT_INTERRUPTED;
+		if (t->verify.certify && verdict <= VERDICT_OVERDUE)
+			return certificate_print(&v->result);
 		if (verdict < VERDICT_RESTORED)
 			rv = history_save(&v->history, &e);
 		if (!rv && (news || verdict))
@@ -191,7 +217,7 @@ static int run_passes(struct verifier *v)
 		if (!t->verify.follow || verdict >= VERDICT_RESTORED)
 			return exit_statuses[verdict];
 		/* The option applies to a restore that has happened, not to future ones. */
-		if (verdict <= VERDICT_DELETED)
+		if (verdict <= VERDICT_OVERDUE)
 			t->accept_epoch = false;
 		if (await_next_pass(t, &e))
 			return tool_report_source_error(&e);
@@ -214,6 +240,7 @@ int cmd_verify(struct tool *t)
 		return status;
 	result_init(&v.result, t);
 	v.positions = xcalloc(MSGLOG_SHARDS_MAX, sizeof *v.positions);
+	v.erasures = erasures_new(t->verify.erasure_deadline_s * 1000, t->first_shard == 0);
 	if (t->shard == ALL_SHARDS)
 		v.references = references_new();
 	if (history_open(&v.history, t->verify.history, &t->trust, &e) ||
@@ -225,6 +252,18 @@ int cmd_verify(struct tool *t)
 	history_close(&v.history);
 	result_release(&v.result);
 	references_free(v.references);
+	erasures_free(v.erasures);
 	free(v.positions);
 	return status;
+}
+
+int cmd_certify(struct tool *t)
+{
+	struct filter account = { 0 };
+	struct err e;
+
+	if (filter_add_id(&account, t->argv[0], false, &e))
+		return cli_usage_error("invalid account \"%s\": %s", t->argv[0], e.msg);
+	t->verify.certify = account.ids[0];
+	return cmd_verify(t);
 }

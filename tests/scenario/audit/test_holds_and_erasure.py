@@ -1,0 +1,213 @@
+"""Tests legal holds, the certificates of erasures, and the records that outlive a trim
+(docs/operations/retention.md, docs/decisions/0110-holds-and-erasure.md)."""
+
+import json
+import os
+
+import pytest
+
+from support.api.device import device_in_shard, hex_id, new_accounts
+from support.api.group import CREATE, Group, publish_devices
+from support.api.traffic import send
+from support.audit.forgery import read_bundle, write_bundle
+from support.audit.verify import DELETED, FAILED, NOT_ERASED, SETTINGS, VERIFIED, Auditor
+from support.node_state import on_disk
+from support.presets import FAST_RETENTION, running
+from support.programs import json_lines, run_program
+from support.server import AdminError, Cluster
+from support.waiting import until
+
+FAST = [*SETTINGS, *FAST_RETENTION, "shards.count=2"]
+
+
+@pytest.fixture
+def node(work_dir):
+    with running(work_dir / "data", FAST) as started:
+        yield started
+
+
+@pytest.fixture
+def auditor(node, work_dir):
+    return Auditor(node, work_dir)
+
+
+def ctl(node, *args):
+    return run_program("quipuctl", "--data", node.data, *args).stdout
+
+
+def send_secret(node, sender, to, **fields):
+    """Random bytes are incompressible, so they appear verbatim in a segment."""
+    body = os.urandom(3000)
+    send(node, sender, [(to, body)], **fields)
+    until(lambda: on_disk(node, body), "the message to reach its segment")
+    return body
+
+
+def await_deletion(node, *bodies):
+    until(lambda: not any(on_disk(node, body) for body in bodies), "the deletion")
+
+
+def erasures(auditor, *args):
+    result = auditor.run("verify", "--json", *auditor.server(), *args, status=None)
+    return {e["account"]: e["state"] for e in json.loads(result.stdout)["erasures"]}
+
+
+def await_state(auditor, device, state):
+    until(lambda: erasures(auditor).get(hex_id(device)) == state, f"the state {state}",
+          interval=0.3)
+
+
+def certify(auditor, device, *args, status=VERIFIED):
+    return auditor.run("certify", hex_id(device), *(args or auditor.server()), status=status)
+
+
+# ---- Holds
+
+def test_overlapping_holds_keep_what_was_sent_and_received_across_a_split(node):
+    held, other, third = (device_in_shard(node, shard) for shard in (0, 1, 1))
+    for name in ("case-1", "case-2"):
+        ctl(node, "account", "hold", hex_id(held), "on", "--name", name, "--reason", "Büro")
+    group = Group()
+    group.apply(node, held, publish_devices(node, [held]), CREATE, [other])
+    kept = [send_secret(node, held, other.account), send_secret(node, other, held.account),
+            send_secret(node, held, group.id, gepoch=1),
+            send_secret(node, other, group.id, gepoch=1)]
+    ctl(node, "shard", "split", "--count", "3", "--wait")
+    ctl(node, "slots", "move", "0-16383", "2", "--all", "--wait")
+    kept.append(send_secret(node, held, other.account))
+    holds = json.loads(ctl(node, "--json", "account", "holds"))["holds"]
+    assert [(h["name"], h["reason"]) for h in holds] == [("case-1", "Büro"), ("case-2", "Büro")]
+
+    ctl(node, "account", "hold", hex_id(held), "off", "--name", "case-1")
+    unrelated = send_secret(node, third, other.account)
+    node.admin("retention-ttl", seconds=1)
+    await_deletion(node, unrelated)
+    assert all(on_disk(node, body) for body in kept)
+    # The held records leave the inboxes as usual.
+    until(lambda: (a := node.admin("account", account=hex_id(other)))["oldest"] > a["end"],
+          "an empty inbox")
+    ctl(node, "account", "hold", hex_id(held), "off", "--name", "case-2")
+    await_deletion(node, *kept)
+
+
+def test_invalid_change_of_a_hold_is_explained(node):
+    account, _ = node.account()
+    node.admin("account-hold", account=account, on=True, name="a", reason="first")
+    for fields, message in [({"account": "%016x" % 7}, "not-found"),
+                            ({"name": "a", "reason": "second"}, "another reason"),
+                            ({"name": "b", "on": False}, "no hold of that name"),
+                            ({"name": "a b"}, "letters"), ({"name": "a" * 65}, "letters"),
+                            ({"name": 1}, "letters"), ({"reason": "x" * 1025}, "at most")]:
+        with pytest.raises(AdminError, match=message):
+            node.admin("account-hold", **{"account": account, "on": True, **fields})
+
+
+# ---- Erasure
+
+def test_hold_on_the_account_or_a_sender_defers_an_erasure(node, auditor):
+    erased, sender, other = (device_in_shard(node, shard) for shard in (1, 0, 0))
+    kept, destroyed = (send_secret(node, d, erased.account) for d in (sender, other))
+    sent = send_secret(node, erased, other.account)
+    for device in (erased, sender):
+        node.admin("account-hold", account=hex_id(device), on=True)
+    assert "was not erased" in certify(auditor, erased, status=NOT_ERASED).stderr
+    node.admin("account-erase", account=hex_id(erased))
+    await_state(auditor, erased, "deferred")
+    assert on_disk(node, kept) and on_disk(node, destroyed)
+
+    node.admin("account-hold", account=hex_id(erased), on=False)
+    await_deletion(node, destroyed)
+    until(lambda: f"hold on account {hex_id(sender)}" in
+          certify(auditor, erased, status=NOT_ERASED).stderr, "the second deferral", interval=0.3)
+    assert erasures(auditor, "--erasure-deadline", "1s") == {hex_id(erased): "deferred"}
+    assert on_disk(node, kept)
+
+    node.admin("account-hold", account=hex_id(sender), on=False)
+    await_state(auditor, erased, "complete")
+    assert not on_disk(node, kept) and on_disk(node, sent)
+    text = certify(auditor, erased).stdout
+    assert "every replica of shard 1 (node 1)" in text and "in groups: 1." in text
+
+
+def test_erasure_that_is_not_carried_out_becomes_a_finding_and_survives_a_restart(work_dir):
+    with running(work_dir / "data", [*FAST, "retain.period=24h", "retain.roll_age=24h"]) as node:
+        auditor = Auditor(node, work_dir)
+        (erased,), (sender,) = new_accounts(node, 2)
+        body = send_secret(node, sender, erased.account)
+        node.admin("account-erase", account=hex_id(erased))
+        assert "is in progress" in auditor.run("verify", *auditor.server()).stdout
+        until(lambda: erasures(auditor, "--erasure-deadline", "1s")[hex_id(erased)] == "overdue",
+              "the deadline")
+        finding, = auditor.verify(*auditor.server(), "--erasure-deadline", "1s",
+                                  status=NOT_ERASED)["findings"]
+        assert finding["check"] == "erasure" and "still readable: 1" in finding["message"]
+        node.kill()
+        node.set("retain.period=1s")
+        node.start()
+        await_state(auditor, erased, "complete")
+        assert not on_disk(node, body)
+
+
+def test_erasure_is_certified_only_after_every_replica_has_attested(work_dir):
+    with Cluster(shards=1, settings=[*SETTINGS, *FAST_RETENTION]) as cluster:
+        node, absent = cluster.nodes[1], cluster.nodes[3]
+        auditor = Auditor(node, work_dir)
+        (erased,), (sender,) = new_accounts(node, 2)
+        body = send_secret(node, sender, erased.account)
+        until(lambda: on_disk(absent, body), "the replication")
+        absent.stop()
+        node.admin("account-erase", account=hex_id(erased))
+        until(lambda: "has not attested it (payloads still readable: 0)" in
+              certify(auditor, erased, status=NOT_ERASED).stderr, "the others", interval=0.3)
+        absent.start()
+        await_state(auditor, erased, "complete")
+        assert not any(on_disk(n, body) for n in cluster.nodes.values())
+        assert "(node 1, node 2, node 3)" in certify(auditor, erased).stdout
+
+
+def test_certificate_covers_the_former_shards_of_an_account(node, auditor):
+    erased, sender = device_in_shard(node, 0), device_in_shard(node, 1)
+    body = send_secret(node, sender, erased.account)
+    ctl(node, "slots", "move", "0-16383", "1", "--all", "--wait")
+    node.admin("account-erase", account=hex_id(erased))
+    await_state(auditor, erased, "complete")
+    assert not on_disk(node, body)
+    text = certify(auditor, erased).stdout
+    assert "replica of shard 0" in text and "replica of shard 1" in text
+
+
+# ---- Permanent records
+
+def test_permanent_records_outlive_trims_and_cannot_be_omitted(work_dir):
+    with running(work_dir / "data", [*FAST, "shards.count=1", "audit.hash_retention=1s"]) as node:
+        auditor = Auditor(node, work_dir)
+        (erased,), (sender,), (recipient,) = new_accounts(node, 3)
+        send(node, sender, [(recipient.account, b"x")] * 40)
+        node.admin("account-hold", account=hex_id(erased), on=True, reason="case 1")
+        node.admin("account-hold", account=hex_id(erased), on=False)
+        node.admin("account-erase", account=hex_id(erased))
+        await_state(auditor, erased, "complete")
+        node.admin("retention-ttl", seconds=1)
+        ack, = send(node, sender, [(recipient.account, b"last")])
+        until(lambda: node.admin("retention")["shards"][0]["oldest"] > ack["offset"], "the trim")
+        auditor.run("export", *auditor.server(), work_dir / "bundle", status=DELETED)
+        backup = auditor.back_up("backup")
+        for source in (auditor.server(), ["--bundle", work_dir / "bundle"], ["--backup", backup]):
+            records = json_lines(auditor.run("replay", *source, "--format=jsonl", "--kind",
+                                             "operator,hold", status=DELETED).stdout)
+            assert records[0]["operator"]["action"] == "auditor-grant"
+            assert f"placed the hold default on {hex_id(erased)}: case 1" in [
+                r["detail"] for r in records]
+        for source in (auditor.server(), ["--bundle", work_dir / "bundle"]):
+            assert "was closed at" in certify(auditor, erased, *source).stdout
+
+    (log,), cut = read_bundle(work_dir / "bundle")
+    honest, forged = log.permanent, work_dir / "forged"
+    for offset, record in honest.items():
+        others = {k: v for k, v in honest.items() if k != offset}
+        for log.permanent, check in [(others, "permanent"),
+                                     ({**others, offset: record.redacted()}, "changed"),
+                                     ({**others, offset: record.changed(time=1)}, "changed")]:
+            write_bundle(forged, [log], cut)
+            findings = auditor.verify("--bundle", forged, status=FAILED)["findings"]
+            assert [f["check"] for f in findings] == [check]

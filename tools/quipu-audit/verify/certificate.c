@@ -1,0 +1,151 @@
+/* Describes an account's erasure in sentences for a reader who does not know the product. */
+#include "tools/quipu-audit/verify/certificate.h"
+#include "base/clock.h"
+#include "base/minmax.h"
+#include "base/timestamp.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <string.h>
+
+static const char *const not_attested[] = {
+	"The nodes' journals, until they are overwritten, and backups that were made earlier.",
+	"The disks of nodes that had left the cluster, and disk blocks that were freed.",
+	"Attachments and the account's profile, which the cluster deletes outside the signed log.",
+	"Copies on devices, and those that readers of the log have made.",
+};
+
+void certificate_count(struct audit_result *result, const struct record *r)
+{
+	uint64_t account = result->tool->verify.certify;
+
+	if (!account || !r->n || r->flags & RECORD_MOVED)
+		return;
+	if (r->key == account)
+		result->inbox_records++;
+	else if (r->sender == account && !(r->flags & RECORD_REDACTED))
+		result->sent_payloads++;
+}
+
+static __attribute__((format(printf, 2, 3))) void add_sentence(json_t *list, const char *fmt, ...)
+{
+	va_list args;
+
+	va_start(args, fmt);
+	json_array_append_new(list, json_vsprintf(fmt, args));
+	va_end(args);
+}
+
+static char *format_time(char out[TIMESTAMP_SIZE], uint64_t unix_s)
+{
+	return timestamp_format(out, min_u64(unix_s, CLOCK_UNIX_MAX_MS / 1000) * 1000);
+}
+
+static json_t *describe_destruction(const struct erasure_status *s, const char *until)
+{
+	json_t *list = json_array();
+	char time[TIMESTAMP_SIZE];
+
+	add_sentence(list, "The account was closed at %s (shard %u, offset %" PRIu64 ").",
+		     format_time(time, s->parts->time_ms / 1000), s->parts->shard,
+		     s->parts->offset);
+	for (const struct erasure_part *part = s->parts; part; part = part->next) {
+		struct buf nodes = BUF_INIT;
+
+		for (unsigned i = 0; i < part->n_nodes; i++)
+			buf_printf(&nodes, "%snode %u", i ? ", " : "", part->nodes[i]);
+		add_sentence(
+			list,
+			"By %s, every replica of shard %u (%.*s) had signed that its log files no "
+			"longer contain the content of any message in the account's inbox.",
+			format_time(time, part->attested_s), part->shard, (int)nodes.len,
+			(const char *)nodes.data);
+		buf_release(&nodes);
+	}
+	add_sentence(list,
+		     "This audit has verified those signatures and the log of all shards, "
+		     "which is complete up to %s. It has found no such content.",
+		     until);
+	return list;
+}
+
+static json_t *describe_remains(const struct audit_result *result)
+{
+	json_t *list = json_array();
+
+	add_sentence(list,
+		     "Records in the account's inbox that still show the sender, the time and the "
+		     "headers, but no content: %" PRIu64 ". Retention deletes them.",
+		     result->inbox_records);
+	add_sentence(
+		list,
+		"Encrypted messages that the account has sent, in other inboxes and in groups: "
+		"%" PRIu64 ". Retention deletes them.",
+		result->sent_payloads);
+	add_sentence(list, "The account's ID stays in the records of this erasure, of holds and of "
+			   "operators' actions, and its public keys in the key transparency log.");
+	return list;
+}
+
+static void print_section(const char *heading, const json_t *sentences)
+{
+	const json_t *sentence;
+	size_t i;
+
+	printf("\n%s\n", heading);
+	json_array_foreach(sentences, i, sentence)
+		printf("- %s\n", json_string_value(sentence));
+}
+
+static void print_text(const json_t *certificate)
+{
+	printf("Certificate of erasure for account %s\nCluster %s, trust file %s\n",
+	       json_string_value(json_object_get(certificate, "account")),
+	       json_string_value(json_object_get(certificate, "cluster")),
+	       json_string_value(json_object_get(certificate, "trust_sha256")));
+	print_section("What was destroyed", json_object_get(certificate, "destroyed"));
+	print_section("What remains", json_object_get(certificate, "remains"));
+	print_section("What this certificate does not cover",
+		      json_object_get(certificate, "not_covered"));
+}
+
+int certificate_print(const struct audit_result *result)
+{
+	const struct tool *t = result->tool;
+	const struct erasure_status *s = result->erasures;
+	json_t *audit = result_json(result), *certificate, *limits;
+	const char *until = json_string_value(json_object_get(audit, "complete_until"));
+	struct buf cause = BUF_INIT;
+
+	while (s < result->erasures + result->n_erasures && s->account != t->verify.certify)
+		s++;
+	if (s == result->erasures + result->n_erasures)
+		buf_printf(&cause, "account %016" PRIx64 " was not erased before %s",
+			   t->verify.certify, until);
+	else if (s->state != ERASURE_COMPLETE)
+		erasure_describe(&cause, s);
+	if (cause.len) {
+		tool_report(0, "cannot certify: %.*s", (int)cause.len, (const char *)cause.data);
+		buf_release(&cause);
+		json_decref(audit);
+		return AUDIT_NOT_ERASED;
+	}
+	limits = json_array();
+	for (size_t i = 0; i < sizeof not_attested / sizeof *not_attested; i++)
+		add_sentence(limits, "%s", not_attested[i]);
+	certificate = json_pack("{s:o,s:O,s:O,s:s,s:o,s:o,s:o}", "account",
+				json_sprintf("%016" PRIx64, s->account), "cluster",
+				json_object_get(audit, "cluster"), "trust_sha256",
+				json_object_get(audit, "trust_sha256"), "complete_until", until,
+				"destroyed", describe_destruction(s, until), "remains",
+				describe_remains(result), "not_covered", limits);
+	if (t->json) {
+		json_dumpf(certificate, stdout, JSON_COMPACT);
+		putchar('\n');
+	} else {
+		print_text(certificate);
+	}
+	json_decref(certificate);
+	json_decref(audit);
+	return AUDIT_OK;
+}
