@@ -31,12 +31,13 @@ static bool on_unmatched(void *arg, const struct reference *copy, bool found)
 	/* A restore can lose an original and keep its copy (decision 87), and reuses the offset. */
 	if (copy->offset < v->positions[copy->shard].restore) {
 		v->result.orphaned_copies++;
+	} else if (original->outcome.verdict == VERDICT_FAILED) {
+		v->result.pending_copies++; /* The copy may be right, and the original forged. */
 	} else if (found) {
 		report_copy(v, copy, VERDICT_FAILED, "is another record");
 	} else if (exists && copy->original_offset < v->positions[shard].next) {
 		v->result.uncompared_copies++;
-	} else if (original->outcome.verdict >= VERDICT_INCOMPLETE ||
-		   !is_within_cut(&t->cut, copy)) {
+	} else if (original->outcome.verdict > VERDICT_DELETED || !is_within_cut(&t->cut, copy)) {
 		v->result.pending_copies++;
 		return true;
 	} else if (exists && copy->original_offset < t->source->bounds[shard].end) {
