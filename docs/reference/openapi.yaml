@@ -3349,6 +3349,64 @@ paths:
           $ref: '#/components/responses/draining-or-unavailable-limited'
         '431':
           description: The request header is too large
+  /v1/audit/{shard}/permanent:
+    get:
+      summary: Get the records of operators' actions, holds and erasures, even if they are trimmed
+      operationId: getAuditShardPermanent
+      security:
+      - auditor: []
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: from
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+      - name: size
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 1
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/audit/{shard}/hashes:
     get:
       summary: Get the hashes of consecutive subtrees of 2^level records
@@ -5554,8 +5612,6 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
-        '409':
-          $ref: '#/components/responses/held-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -7277,20 +7333,6 @@ components:
           examples:
             group-history:
               $ref: '#/components/examples/group-history'
-    held-limited:
-      description: '`held`: The data is under an audit hold'
-      headers:
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            held:
-              $ref: '#/components/examples/held'
     if-match-limited:
       description: '`if-match`: The stored version differs from the expected one'
       headers:
@@ -7955,11 +7997,6 @@ components:
         type: /problems/disk-full
         title: The cluster is out of disk space
         status: 503
-    held:
-      value:
-        type: /problems/held
-        title: The data is under an audit hold
-        status: 409
     concurrent-change:
       value:
         type: /problems/concurrent-change
