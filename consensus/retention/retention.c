@@ -11,6 +11,7 @@
 #include "consensus/client/rpc.h"
 #include "consensus/fsm/policy.h"
 #include "consensus/fsm/transfer.h"
+#include "consensus/replica/checkpoint.h"
 #include "consensus/retention/erasure_pass.h"
 #include "consensus/retention/retention.h"
 #include "consensus/retention/retention_impl.h"
@@ -296,10 +297,12 @@ static bool may_trim_segment(const struct retention_scan *scan)
 }
 
 /* A segment is compacted if it holds erased content, or if it is mostly dead and compaction
- * would free at least one eighth of it. */
+ * would free at least one eighth of it. A hold can prevent the trim for years, so it is then also
+ * compacted once only held records keep their payloads. */
 static bool should_compact(const struct retention_scan *scan)
 {
-	if (scan->erased)
+	if (scan->erased || (scan->n_newly_dead && scan->live_bytes <= scan->held_bytes &&
+			     !scan->n_live && policy_held_keys(shard_fsm(scan->shard)).len))
 		return true;
 	return scan->n_newly_dead &&
 	       scan->live_bytes * 100 <
@@ -675,6 +678,8 @@ static bool advance_pass(struct node *n, struct shard *s, uint64_t now_ms)
 		store_segment_info(shard_store(s), i, &seg);
 		if (seg.end <= pass->next || seg.base >= pass->end)
 			continue;
+		if (!seg.durable)
+			checkpoint_request(s, store_meta(shard_store(s))->applied_index);
 		if (!seg.durable || seg.target_generation > seg.generation)
 			return false;
 		start_scan(n, s, i, true);

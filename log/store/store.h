@@ -96,6 +96,9 @@ void store_report_missing_row(struct store *s, unsigned table);
  * before_ms. Call it only when applying an entry. */
 void store_prune_leaves(struct store *s, uint64_t before_ms);
 
+/* Returns the offset before which it has deleted leaf hashes. */
+uint64_t store_pruned_leaves(struct store *s);
+
 /* Exempts a record's leaf hash from that. Call it only when applying an entry. */
 void store_keep_leaf(struct store *s, uint64_t offset);
 

@@ -63,10 +63,17 @@ static bool is_kept(struct store *s, uint64_t offset)
 	return row_get(s, T_STORE_TREE, key, KEY_LEN, NULL);
 }
 
+uint64_t store_pruned_leaves(struct store *s)
+{
+	const uint8_t *row = row_get(s, T_STORE_TREE, "pruned", 6, NULL);
+
+	return row ? get_u64(row) : 0;
+}
+
 void store_prune_leaves(struct store *s, uint64_t before_ms)
 {
-	uint8_t key[KEY_LEN], *row = row_get(s, T_STORE_TREE, "pruned", 6, NULL);
-	uint64_t first = row ? get_u64(row) : 0, next = first;
+	uint64_t first = store_pruned_leaves(s), next = first;
+	uint8_t key[KEY_LEN], *row;
 
 	for (unsigned i = 0; i < PRUNE_ROWS_MAX && next + TREE_ROW_HASHES <= s->trim; i++) {
 		row_key(key, 0, next);

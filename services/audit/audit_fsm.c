@@ -397,6 +397,8 @@ OP_HANDLER(audit_read_hashes)
 	res->log = log_bounds(m);
 	if (req->from >= available || req->count > available - req->from)
 		return ST_NOT_FOUND;
+	/* Readers bisect for the first leaf, so the leaves of permanent records must not show. */
+	tree.missing = !req->level && req->from < store_pruned_leaves(m->store);
 	for (uint32_t i = 0; i < req->count && !tree.missing; i++)
 		tree_read(&tree, req->level, req->from + i, buf_extend(&ctx->scratch, SHA256_LEN));
 	return finish_read(&tree, ctx, &res->hashes);

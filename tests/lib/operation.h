@@ -84,20 +84,6 @@ static inline const void *decode_request(const struct operation *op, const struc
 	(*(struct name##_response *)decode_response(&name##_op, result, \
 						    &(struct name##_response){ 0 }))
 
-/* Returns the command that places or releases a hold. */
-static inline struct cmd hold_cmd(uint64_t account, const char *name, bool held)
-{
-	struct buf hold = BUF_INIT;
-	struct hold h = { account, .released = !held };
-	struct cmd c;
-
-	strcpy(h.name, name);
-	hold_put(&hold, &h);
-	c = OP_CMD(account_hold, buf_bytes(&hold));
-	buf_release(&hold);
-	return c;
-}
-
 /* Initializes an array of n equal bytes. */
 #define REPEAT(n, byte) { [0 ...(n) - 1] = (uint8_t)(byte) }
 /* These list the first bytes at `p`, as the initializers of an array. */

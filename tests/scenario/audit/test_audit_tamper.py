@@ -146,7 +146,7 @@ class Forger:
     def append(self, kind, payload=b"", key=0):
         """Appends a system record."""
         last = self.log.records[-1]
-        self.log.records.append(last.changed(kind=kind, payload=payload, key=key, n=0,
+        self.log.records.append(last.changed(kind=kind, payload=payload, key=key, n=0, seq=0,
                                              lamport=last.lamport + 1))
         self.log.rehash()
 
@@ -247,16 +247,17 @@ def test_payload_removed_without_a_log_entry_fails(forger, victim):
 
 def test_log_entry_authorizes_only_the_payloads_that_it_names(forger, victim):
     log, at = forger.log, victim.offset
+    patient = ["--erasure-deadline", "500w"]    # these erasures are never attested
     forger.append(msglog.REDACT, redaction_entry(3, at + 9, at))
     forger.append(msglog.ERASE, key=victim.sender.account)
     victim.sign(log, victim.keys(1, 2))
     log.records[at] = log.records[at].redacted()
-    assert forger.verify(status=VERIFIED)["shards"][0]["redacted"] == 1
+    assert forger.verify(*patient, status=VERIFIED)["shards"][0]["redacted"] == 1
     log.records[at + 1] = log.records[at + 1].redacted()
     forger.expect("payload", at + 1)
     forger.append(msglog.ERASE, key=victim.recipient.account)
     victim.sign(log, victim.keys(1, 2))
-    forger.verify(status=VERIFIED)
+    forger.verify(*patient, status=VERIFIED)
 
 
 @pytest.mark.parametrize("form", ["backup", "gateway"])

@@ -48,8 +48,8 @@ def await_deletion(node, *bodies):
 
 
 def erasures(auditor, *args):
-    result = auditor.run("verify", "--json", *auditor.server(), *args, status=None)
-    return {e["account"]: e["state"] for e in json.loads(result.stdout)["erasures"]}
+    result = auditor.verify(*auditor.server(), *args, status=(VERIFIED, DELETED, NOT_ERASED))
+    return {e["account"]: e["state"] for e in result["erasures"]}
 
 
 def await_state(auditor, device, state):
@@ -67,9 +67,10 @@ def test_overlapping_holds_keep_what_was_sent_and_received_across_a_split(node):
     held, other, third = (device_in_shard(node, shard) for shard in (0, 1, 1))
     for name in ("case-1", "case-2"):
         ctl(node, "account", "hold", hex_id(held), "on", "--name", name, "--reason", "Büro")
+    received = send_secret(node, other, held.account)
     group = Group()
     group.apply(node, held, publish_devices(node, [held]), CREATE, [other])
-    kept = [send_secret(node, held, other.account), send_secret(node, other, held.account),
+    kept = [received, send_secret(node, held, other.account),
             send_secret(node, held, group.id, gepoch=1),
             send_secret(node, other, group.id, gepoch=1)]
     ctl(node, "shard", "split", "--count", "3", "--wait")
@@ -178,21 +179,28 @@ def test_certificate_covers_the_former_shards_of_an_account(node, auditor):
 
 # ---- Permanent records
 
-def test_permanent_records_outlive_trims_and_cannot_be_omitted(work_dir):
+def trim_a_history(node, auditor):
+    """Trims the records of a hold and an erasure, and returns the erased device."""
+    (erased,), (sender,), (recipient,) = new_accounts(node, 3)
+    send(node, sender, [(recipient.account, b"x")] * 40)
+    node.admin("account-hold", account=hex_id(erased), on=True, reason="case 1")
+    node.admin("account-hold", account=hex_id(erased), on=False)
+    node.admin("account-erase", account=hex_id(erased))
+    await_state(auditor, erased, "complete")
+    node.admin("retention-ttl", seconds=1)
+    ack, = send(node, sender, [(recipient.account, b"last")])
+    until(lambda: node.admin("retention")["shards"][0]["oldest"] > ack["offset"], "the trim")
+    return erased
+
+
+def test_permanent_records_outlive_trims_and_the_pruning_of_hashes(work_dir):
     with running(work_dir / "data", [*FAST, "shards.count=1", "audit.hash_retention=1s"]) as node:
         auditor = Auditor(node, work_dir)
-        (erased,), (sender,), (recipient,) = new_accounts(node, 3)
-        send(node, sender, [(recipient.account, b"x")] * 40)
-        node.admin("account-hold", account=hex_id(erased), on=True, reason="case 1")
-        node.admin("account-hold", account=hex_id(erased), on=False)
-        node.admin("account-erase", account=hex_id(erased))
-        await_state(auditor, erased, "complete")
-        node.admin("retention-ttl", seconds=1)
-        ack, = send(node, sender, [(recipient.account, b"last")])
-        until(lambda: node.admin("retention")["shards"][0]["oldest"] > ack["offset"], "the trim")
+        erased = trim_a_history(node, auditor)
         auditor.run("export", *auditor.server(), work_dir / "bundle", status=DELETED)
         backup = auditor.back_up("backup")
-        for source in (auditor.server(), ["--bundle", work_dir / "bundle"], ["--backup", backup]):
+        auditor.run("export", "--backup", backup, work_dir / "second", status=DELETED)
+        for source in (auditor.server(), ["--bundle", work_dir / "second"], ["--backup", backup]):
             records = json_lines(auditor.run("replay", *source, "--format=jsonl", "--kind",
                                              "operator,hold", status=DELETED).stdout)
             assert records[0]["operator"]["action"] == "auditor-grant"
@@ -201,8 +209,15 @@ def test_permanent_records_outlive_trims_and_cannot_be_omitted(work_dir):
         for source in (auditor.server(), ["--bundle", work_dir / "bundle"]):
             assert "was closed at" in certify(auditor, erased, *source).stdout
 
+
+def test_no_permanent_record_can_be_omitted_or_changed(work_dir):
+    with running(work_dir / "data", [*FAST, "shards.count=1"]) as node:
+        auditor = Auditor(node, work_dir)
+        trim_a_history(node, auditor)
+        auditor.run("export", *auditor.server(), work_dir / "bundle", status=DELETED)
     (log,), cut = read_bundle(work_dir / "bundle")
     honest, forged = log.permanent, work_dir / "forged"
+    assert len({record.kind for record in honest.values()}) == 5
     for offset, record in honest.items():
         others = {k: v for k, v in honest.items() if k != offset}
         for log.permanent, check in [(others, "permanent"),

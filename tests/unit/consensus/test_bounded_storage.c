@@ -25,7 +25,7 @@ static struct fixture {
 	struct cmd cmd;
 	bool done;
 	struct result res;
-	uint64_t seq;
+	uint64_t seq, policy_version;
 } *fx;
 
 static void run_for(uint64_t us)
@@ -65,7 +65,8 @@ static void propose(void)
 
 static void set_retention(uint64_t ttl_ms)
 {
-	fx->cmd = SYSTEM_CMD(RETAIN, .retain = { RETAIN_TTL, .ttl_ms = ttl_ms });
+	fx->cmd = SYSTEM_CMD(POLICY,
+			     .policy = { .version = ++fx->policy_version, .ttl_ms = ttl_ms });
 	propose();
 }
 

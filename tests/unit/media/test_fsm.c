@@ -1,6 +1,7 @@
 /* Tests the media service's state machine on a single shard: an object's life cycle, quotas,
  * expiry, retention holds, account erasure and the upload queue for the CDN origin. See
  * media/metadata/command.h for the commands and states. */
+#include "consensus/fsm/policy.h"
 #include "media/metadata/command.h"
 #include "tests/lib/fsm_fixture.h"
 
@@ -210,6 +211,15 @@ static void test_unfinished_upload_expires(void **state)
 	assert_tables_empty();
 }
 
+/* Applies a policy that holds only `account`, or none if that is 0. */
+static void set_held(uint64_t account)
+{
+	struct retention_policy policy = { policy_status(&fx->m).version + 1, TTL_MAX_S * 1000ull,
+					   .held = bytes_of(&account, account ? 8 : 0) };
+
+	assert_int_equal(apply_one(SYSTEM_CMD(POLICY, .policy = policy)).status, ST_OK);
+}
+
 static void test_hold_postpones_deletion(void **state)
 {
 	uint8_t id[16];
@@ -217,12 +227,12 @@ static void test_hold_postpones_deletion(void **state)
 	(void)state;
 	media_id_generate(id, BOB, &rng);
 	create_upload(BOB, id, 10);
-	assert_int_equal(apply_one(hold_cmd(BOB, "case", true)).status, ST_OK);
+	set_held(BOB);
 	drop(BOB, id);
 	assert_int_equal(count_expired(), 1);
 	assert_false(sweep(id));
 	assert_int_equal(count_expired(), 0); /* postponed by one day */
-	assert_int_equal(apply_one(hold_cmd(BOB, "case", false)).status, ST_OK);
+	set_held(0);
 	fx->time_ms += DAY_MS;
 	assert_int_equal(count_expired(), 1);
 	assert_true(sweep(id));
@@ -237,7 +247,7 @@ static void test_hold_defers_the_erasure_of_objects_but_not_those_of_others(void
 	media_id_generate(other, BOB, &rng);
 	create_upload(ALICE, held, 10);
 	create_upload(BOB, other, 10);
-	assert_int_equal(apply_one(hold_cmd(ALICE, "case", true)).status, ST_OK);
+	set_held(ALICE);
 	assert_int_equal(RUN(account_erase, .account = ALICE).status, ST_OK);
 	assert_int_equal(count_expired(), 0);
 	assert_int_equal(RUN(account_erase, .account = BOB).status, ST_OK);
@@ -245,7 +255,7 @@ static void test_hold_defers_the_erasure_of_objects_but_not_those_of_others(void
 	assert_true(sweep(other));
 	assert_int_equal(mark_deleted(other, 1).status, ST_OK);
 	assert_false(sweep(held));
-	assert_int_equal(apply_one(hold_cmd(ALICE, "case", false)).status, ST_OK);
+	set_held(0);
 	assert_int_equal(count_expired(), 1);
 	assert_true(sweep(held));
 }

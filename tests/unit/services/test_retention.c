@@ -19,6 +19,20 @@ static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 	return SYSTEM_CMD(RETAIN, .retain = { op, base, end, fsm_retention_epoch(&fx->m) });
 }
 
+/* Returns the command that places or releases a hold. */
+static struct cmd hold_cmd(uint64_t account, const char *name, bool held)
+{
+	struct buf hold = BUF_INIT;
+	struct hold h = { account, .released = !held };
+	struct cmd c;
+
+	strcpy(h.name, name);
+	hold_put(&hold, &h);
+	c = OP_CMD(account_hold, buf_bytes(&hold));
+	buf_release(&hold);
+	return c;
+}
+
 static struct cmd erase(uint64_t account)
 {
 	return OP_CMD(account_erase, .account = account);
@@ -228,8 +242,9 @@ static void test_holds_are_limited(void **state)
 				 i < ACCOUNT_HOLDS_MAX ? ST_OK : ST_TOO_LARGE);
 	}
 	for (uint64_t i = 1; i <= HELD_KEYS_MAX; i++)
-		assert_int_equal(apply_status(hold_cmd(i * 0x9e3779b97f4a7c15 >> 2, "a", true)),
-				 i < HELD_KEYS_MAX ? ST_OK : ST_TOO_LARGE);
+		assert_int_equal(policy_set_held(&fx->m, i * 0x9e3779b97f4a7c15 >> 2, true),
+				 i < HELD_KEYS_MAX);
+	assert_int_equal(apply_status(hold_cmd(ALICE, "a", true)), ST_TOO_LARGE);
 	for (uint64_t i = 1; i <= HELD_KEYS_MAX; i++)
 		assert_int_equal(policy_holds(&fx->m, i * 0x9e3779b97f4a7c15 >> 2),
 				 i < HELD_KEYS_MAX);
@@ -429,6 +444,17 @@ static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **stat
 	assert_int_equal(account_skip_trimmed(&fx->m, BOB, &e), 0);
 	assert_int_equal(account_get_row(&fx->m, BOB)->floor, 3);
 }
+
+/* Only shard 0 accepts changes of the policy. */
+static int setup_first_shard(void **state)
+{
+	(void)state;
+	fsm_fixture_new(0);
+	return 0;
+}
+
+#undef T
+#define T(name) cmocka_unit_test_setup_teardown(test_##name, setup_first_shard, teardown)
 
 int main(void)
 {

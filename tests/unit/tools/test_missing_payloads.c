@@ -42,7 +42,8 @@ static void add(struct record r)
 
 static void add_redacted(uint64_t key)
 {
-	add((struct record){ .kind = RECORD_MESSAGE, .flags = RECORD_REDACTED, .key = key });
+	add((struct record){
+		.kind = RECORD_MESSAGE, .flags = RECORD_REDACTED, .key = key, .n = 1 });
 }
 
 static void add_retention(enum record_kind kind, struct cmd_retain retain)

@@ -43,6 +43,7 @@ struct backup_shard {
 	uint64_t checkpoint_rows; /* Byte position, or 0 if absent. */
 	struct tree_run *runs;	  /* In the order of the rows. */
 	unsigned n_runs, runs_cap;
+	uint64_t pruned; /* Earlier leaf hashes are stored only for permanent records. */
 	/* The byte positions of the first permanent record, or 0, and of the last one that was
 	 * read. */
 	uint64_t permanent_rows, permanent_position, permanent_offset;
@@ -152,6 +153,7 @@ static int scan_rows(struct backup *b, struct backup_shard *s, uint64_t *start, 
 
 	for (; position < s->rows.size && !s->checkpoint_rows; position = row.next) {
 		int rv = read_row(&s->rows, position, &row, e);
+		uint64_t *offset = NULL;
 
 		if (rv)
 			return rv;
@@ -161,12 +163,16 @@ static int scan_rows(struct backup *b, struct backup_shard *s, uint64_t *start, 
 			s->checkpoint_rows = position;
 		else if (row.table == T_PERMANENT_RECORD && !s->permanent_rows)
 			s->permanent_rows = position;
-		if (row.table == T_STORE_LOG_START && has_key(&row, "trim", 4)) {
+		if (row.table == T_STORE_TREE && has_key(&row, "pruned", 6))
+			offset = &s->pruned;
+		else if (row.table == T_STORE_LOG_START && has_key(&row, "trim", 4))
+			offset = start;
+		if (offset) {
 			rv = read_value(b, &s->rows, &row, e);
 			if (rv)
 				return rv;
 			if (b->value.len >= 8)
-				*start = max_u64(*start, get_u64(b->value.data));
+				*offset = max_u64(*offset, get_u64(b->value.data));
 		}
 	}
 	return 0;
@@ -424,10 +430,12 @@ static int open_shard(struct backup *b, struct backup_shard *s, struct source_bo
 static int backup_query(struct source *source, uint32_t shard, const struct audit_request *request,
 			struct buf *out, struct err *e)
 {
-	const struct err *error = &((struct backup *)source)->shard[shard].error;
+	const struct backup_shard *s = &((struct backup *)source)->shard[shard];
 
-	if (error->code)
-		return err_set(e, error->code, "%s", error->msg);
+	if (s->error.code)
+		return err_set(e, s->error.code, "%s", s->error.msg);
+	if (request->op == AUDIT_Q_HASHES && !request->level && request->from < s->pruned)
+		return err_set(e, ERR_TRUNCATED, "%s lacks the required hashes", source->name);
 	return offline_query(source, shard, request, out, e);
 }
 
