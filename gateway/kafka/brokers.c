@@ -106,13 +106,55 @@ uint64_t kafka_shard_leader(const struct kafka_env *env, uint32_t shard, uint64_
 	return leader_cache_lookup(env->node, shard, term ? term : &unused);
 }
 
+/* The bit keeps the ID from being zero, which means none. */
+struct kafka_uuid kafka_topic_id(const struct kafka_env *env)
+{
+	struct kafka_uuid id;
+
+	memcpy(id.bytes, node_config(env->node)->cluster_id, sizeof id.bytes);
+	id.bytes[6] |= 0x80;
+	return id;
+}
+
+enum kafka_error kafka_check_topic(const struct kafka_env *env, struct kafka_str name,
+				   struct kafka_uuid id)
+{
+	const struct kafka_uuid none = { 0 }, own = kafka_topic_id(env);
+
+	if (name.p && !memcmp(&id, &none, sizeof id))
+		return kafka_str_is(name, KAFKA_TOPIC) ? KAFKA_NONE :
+							 KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+	return memcmp(&id, &own, sizeof id) ? KAFKA_UNKNOWN_TOPIC_ID : KAFKA_NONE;
+}
+
+bool kafka_is_partition(struct kafka_str topic, int32_t partition, uint32_t n_shards)
+{
+	return kafka_str_is(topic, KAFKA_TOPIC) && (uint32_t)partition < n_shards;
+}
+
+bool *kafka_named_shards(struct kafka_request *r, struct kafka_topic_indexes_array topics,
+			 uint32_t n_shards)
+{
+	bool *named = memset(kafka_alloc(r, n_shards), topics.null, n_shards);
+
+	for (int32_t t = 0; t < topics.n; t++) {
+		const struct kafka_index_array *partitions = &topics.items[t].partitions;
+
+		for (int32_t i = 0; i < partitions->n; i++)
+			if (kafka_is_partition(topics.items[t].name, partitions->items[i].index,
+					       n_shards))
+				named[partitions->items[i].index] = true;
+	}
+	return named;
+}
+
 enum kafka_error kafka_check_partition(const struct kafka_env *env, struct kafka_str topic,
 				       int32_t partition, int32_t epoch, int32_t *current)
 {
 	uint32_t shard = (uint32_t)partition;
 	uint64_t term;
 
-	if (!kafka_str_is(topic, KAFKA_TOPIC) || shard >= node_shard_count(env->node))
+	if (!kafka_is_partition(topic, partition, node_shard_count(env->node)))
 		return KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
 	if (kafka_shard_leader(env, shard, &term) != node_id(env->node) ||
 	    !node_has_replica(env->node, shard))

@@ -14,8 +14,4 @@ struct kafka_groups *kafka_groups_new(const struct kafka_env *env);
 /* Frees the coordinator. All requests must have ended. `groups` may be NULL. */
 void kafka_groups_free(struct kafka_groups *groups);
 
-kafka_handler kafka_find_coordinator, kafka_join_group, kafka_sync_group, kafka_heartbeat,
-	kafka_leave_group, kafka_offset_commit, kafka_offset_fetch, kafka_describe_groups,
-	kafka_list_groups, kafka_delete_groups;
-
 #endif

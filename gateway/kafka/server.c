@@ -11,16 +11,25 @@
 #include "consensus/runtime/subsystem.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/kafka/group.h"
-#include "gateway/kafka/handlers.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/kafka/server.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define SWEEP_MS 1000
 #define FRAME_PREFIX 4 /* the length that precedes each request and response */
 #define MECHANISM "PLAIN"
+#define WARN_INTERVAL_MS 60000 /* between warnings about one API */
+#define LOGGED_CLIENT_ID_SIZE 65
+
+/* In the order of kafka_apis[]. */
+static kafka_handler *const handlers[] = {
+#define STRUCT(...)
+#define API(key, api, ...) kafka_##api,
+#include "gateway/kafka/protocol/messages.tbl"
+};
 
 struct kafka_server {
 	struct kafka_env env;
@@ -28,6 +37,9 @@ struct kafka_server {
 	struct list sessions;
 	uint64_t timer_ms; /* no request's timer is due before this time */
 	uint64_t sweep_ms;
+	/* The time of the next warning about each API, or about unknown ones. Anonymous clients
+	 * have their own, so that they cannot suppress the warnings about auditors. */
+	uint64_t warn_ms[2][KAFKA_APIS + 1];
 };
 
 enum sasl_state {
@@ -48,9 +60,11 @@ struct kafka_session {
 	struct buf in;
 	size_t consumed; /* bytes of `in` that were parsed */
 	size_t sent;	 /* bytes of request.out */
-	const struct kafka_api *api;
-	bool in_progress; /* the request has not ended */
-	bool dispatched;  /* its handler has been called */
+	struct kafka_header header;
+	struct cursor body; /* the rest of the request */
+	unsigned api_index; /* in kafka_apis[], or KAFKA_APIS for an unknown API */
+	bool in_progress;   /* the request has not ended */
+	bool dispatched;    /* its handler has been called */
 	bool closing;
 	size_t held;	      /* bytes that the handler has buffered */
 	uint64_t deadline_ms; /* for the client's next step */
@@ -84,6 +98,7 @@ static void end_request(struct kafka_session *s)
 	s->held = 0;
 	s->timer = NULL;
 	s->request.cancel = NULL;
+	kafka_pool_release(&s->request.pool);
 	if (s->consumed == s->in.len) {
 		buf_release(&s->in);
 		s->consumed = 0;
@@ -114,7 +129,9 @@ void kafka_respond(struct kafka_request *r)
 	struct kafka_session *s = session_of(r);
 
 	AN(s->in_progress);
-	kafka_set_i32(&r->out, 0, (int32_t)(r->out.len - FRAME_PREFIX));
+	if (r->api) /* a bare token has an empty response */
+		kafka_encode(&r->out, r->api, r->version, KAFKA_RESPONSE, &r->res);
+	put_be32(r->out.data, (uint32_t)(r->out.len - FRAME_PREFIX));
 	metric_add(M_KAFKA_BYTES_OUT, r->out.len);
 	end_request(s);
 	if (s->sasl == SASL_DONE)
@@ -128,22 +145,35 @@ void kafka_reject(struct kafka_request *r, const char *reason)
 	close_session(session_of(r), reason);
 }
 
-bool kafka_decoded(struct kafka_request *r)
+void kafka_warn_unsupported(struct kafka_request *r, bool only_version)
 {
-	if (cursor_done(&r->in))
-		return true;
-	kafka_reject(r, "malformed");
-	return false;
+	struct kafka_session *s = session_of(r);
+	uint64_t *warn_ms = &s->server->warn_ms[s->sasl == SASL_DONE][s->api_index];
+	struct cursor id = cursor_of(r->client_id.p, r->client_id.len);
+	char client_id[LOGGED_CLIENT_ID_SIZE], supported[16] = "none";
+
+	if (now_ms_of(s) < *warn_ms)
+		return;
+	*warn_ms = now_ms_of(s) + WARN_INTERVAL_MS;
+	cursor_printable(&id, client_id, sizeof client_id);
+	if (only_version)
+		snprintf(supported, sizeof supported, "%d-%d", r->api->min_version,
+			 r->api->max_version);
+	log_event(LOG_WARN, "kafka_request_unsupported",
+		  "client=%s client_id=%s api=%s api_key=%d version=%d supported=%s", s->host,
+		  log_quote(client_id), r->api ? r->api->name : "unknown", s->header.key,
+		  s->header.version, supported);
 }
 
-int32_t kafka_echo_count(struct kafka_request *r, int32_t max)
+void *kafka_alloc(struct kafka_request *r, size_t size)
 {
-	int32_t n = kafka_get_count(&r->in, max);
+	kafka_hold(r, 0); /* reports the size of the pool */
+	return kafka_pool_alloc(&r->pool, size);
+}
 
-	if (n < 0)
-		n = 0;
-	kafka_put_i32(&r->out, n);
-	return n;
+struct kafka_str kafka_copy(struct kafka_request *r, struct kafka_str s)
+{
+	return (struct kafka_str){ s.len ? memcpy(kafka_alloc(r, s.len), s.p, s.len) : "", s.len };
 }
 
 void kafka_set_timer(struct kafka_request *r, uint64_t due_ms, kafka_handler *handler)
@@ -163,13 +193,25 @@ void kafka_hold(struct kafka_request *r, size_t bytes)
 	s->wake(s->arg);
 }
 
+static void call_handler(struct kafka_session *s)
+{
+	struct kafka_request *r = &s->request;
+
+	if (!kafka_decode(s->body, r->api, r->version, KAFKA_REQUEST, &r->req, &r->pool)) {
+		kafka_reject(r, "malformed");
+		return;
+	}
+	kafka_hold(r, 0); /* reports the size of the pool */
+	handlers[s->api_index](r);
+}
+
 /* Calls the handler, as soon as the request rate allows it. */
 static void dispatch(struct kafka_request *r)
 {
 	if (!kafka_admit(r, dispatch))
 		return;
-	kafka_charge(r, KAFKA_COST_STEP + r->client_id.len + cursor_left(&r->in));
-	session_of(r)->api->handler(r);
+	kafka_charge(r, KAFKA_COST_STEP + r->client_id.len + cursor_left(&session_of(r)->body));
+	call_handler(session_of(r));
 }
 
 /* ---- Authentication ----------------------------------------------------------------------- */
@@ -202,12 +244,9 @@ static void respond_to_token(struct kafka_session *s, enum kafka_error error, co
 {
 	struct kafka_request *r = &s->request;
 
-	if (r->api == KAFKA_SASL_AUTHENTICATE) {
-		kafka_put_i16(&r->out, error);
-		kafka_put_string(&r->out, message);
-		kafka_put_bytes(&r->out, NULL, 0);
-		if (r->version >= 1)
-			kafka_put_i64(&r->out, 0); /* session_lifetime_ms: no reauthentication */
+	if (r->api) {
+		r->res.sasl_authenticate.error_code = error;
+		r->res.sasl_authenticate.error_message = kafka_text(message);
 	} else if (error) {
 		/* The exchange of bare tokens has no way to report an error. */
 		kafka_reject(r, "unauthenticated");
@@ -273,12 +312,9 @@ static void authenticate(struct kafka_session *s, struct kafka_str token)
 void kafka_sasl_authenticate(struct kafka_request *r)
 {
 	struct kafka_session *s = session_of(r);
-	struct kafka_str token = kafka_get_bytes(&r->in);
 
-	if (!kafka_decoded(r))
-		return;
 	if (s->sasl == SASL_AUTHENTICATE)
-		authenticate(s, token);
+		authenticate(s, r->req.sasl_authenticate.token);
 	else
 		respond_to_token(s, KAFKA_ILLEGAL_SASL_STATE,
 				 "SaslAuthenticate must follow SaslHandshake");
@@ -287,62 +323,68 @@ void kafka_sasl_authenticate(struct kafka_request *r)
 void kafka_sasl_handshake(struct kafka_request *r)
 {
 	struct kafka_session *s = session_of(r);
-	struct kafka_str mechanism = kafka_get_string(&r->in);
 	enum kafka_error error = KAFKA_NONE;
 
-	if (!kafka_decoded(r))
-		return;
 	if (s->sasl != SASL_HANDSHAKE)
 		error = KAFKA_ILLEGAL_SASL_STATE;
-	else if (!kafka_str_is(mechanism, MECHANISM))
+	else if (!kafka_str_is(r->req.sasl_handshake.mechanism, MECHANISM))
 		error = KAFKA_UNSUPPORTED_SASL_MECHANISM;
 	else
 		s->sasl = r->version ? SASL_AUTHENTICATE : SASL_BARE_TOKEN;
-	kafka_put_i16(&r->out, error);
-	kafka_put_i32(&r->out, 1);
-	kafka_put_string(&r->out, MECHANISM);
+	r->res.sasl_handshake.error_code = error;
+	KAFKA_NEW(r, r->res.sasl_handshake.mechanisms, 1)->name = kafka_text(MECHANISM);
 	s->closing = error != KAFKA_NONE;
 	kafka_respond(r);
 }
 
 /* ---- Starting requests -------------------------------------------------------------------- */
 
-/* A client sends its newest version of ApiVersions first, and must receive a response. */
-static const struct kafka_api *find_api(int key, int version)
+static bool is_anonymous(const struct kafka_api *api)
 {
-	for (unsigned i = 0; i < kafka_n_apis; i++) {
-		const struct kafka_api *api = &kafka_apis[i];
+	return api == &kafka_api_versions_api || api == &kafka_sasl_handshake_api ||
+	       api == &kafka_sasl_authenticate_api;
+}
 
-		if ((int)api->key == key && version >= api->min_version &&
-		    (version <= api->max_version || key == KAFKA_API_VERSIONS))
-			return api;
+/* Sets r->api and r->version. Returns false if the layout of the response is unknown. */
+static bool select_api(struct kafka_session *s)
+{
+	struct kafka_request *r = &s->request;
+
+	for (s->api_index = 0; s->api_index < KAFKA_APIS; s->api_index++)
+		if (kafka_apis[s->api_index]->key == s->header.key)
+			break;
+	if (s->api_index == KAFKA_APIS)
+		return false;
+	r->api = kafka_apis[s->api_index];
+	r->version = s->header.version;
+	/* A client sends its newest version of ApiVersions first, and selects another one from a
+	 * response in version 0 (KIP-511). */
+	if (r->api == &kafka_api_versions_api && r->version > r->api->max_version) {
+		r->version = 0;
+		r->res.api_versions.error_code = KAFKA_UNSUPPORTED_VERSION;
 	}
-	return NULL;
+	return r->version >= 0 && r->version <= r->api->max_version;
 }
 
 static void start_request(struct kafka_session *s)
 {
 	struct kafka_request *r = &s->request;
+	bool valid = kafka_decode_header(&s->body, &s->header);
 
-	r->api = kafka_get_i16(&r->in);
-	r->version = kafka_get_i16(&r->in);
-	kafka_put_i32(&r->out, kafka_get_i32(&r->in)); /* correlation_id */
-	r->client_id = kafka_get_nullable_string(&r->in);
-	if (!r->client_id.p)
-		r->client_id.p = "";
-	s->api = find_api(r->api, r->version);
+	put_be32(buf_extend(&r->out, 4), (uint32_t)s->header.correlation_id);
+	r->client_id = s->header.client_id.p ? s->header.client_id : kafka_text("");
 	metric_add(M_KAFKA_REQUESTS, 1);
-	if (r->in.bad) {
+	if (!valid) {
 		kafka_reject(r, "malformed");
-	} else if (!s->api) {
+	} else if (!select_api(s)) {
+		kafka_warn_unsupported(r, r->api != NULL);
 		kafka_reject(r, "unsupported");
 	} else if (s->sasl == SASL_DONE) {
 		s->dispatched = false;
 		check_credential(s);
-	} else if (s->api->access == KAFKA_ANONYMOUS &&
-		   ++s->anonymous_requests <= KAFKA_ANONYMOUS_REQUESTS) {
+	} else if (is_anonymous(r->api) && ++s->anonymous_requests <= KAFKA_ANONYMOUS_REQUESTS) {
 		/* Without that limit, unread responses could fill the socket's send buffer. */
-		s->api->handler(r);
+		call_handler(s);
 	} else {
 		kafka_reject(r, "unauthenticated");
 	}
@@ -365,17 +407,16 @@ void kafka_session_run(struct kafka_session *s)
 		return;
 	}
 	*r = (struct kafka_request){ .env = &s->server->env,
-				     .api = -1,
-				     .in = cursor_of(frame + FRAME_PREFIX, len),
 				     .client_host = s->host,
 				     .principal = s->check.auditor.name,
 				     .quota = s->quota };
 	buf_extend(&r->out, FRAME_PREFIX);
+	s->body = cursor_of(frame + FRAME_PREFIX, len);
 	s->consumed += FRAME_PREFIX + len;
 	s->in_progress = s->dispatched = true;
 	s->sent = 0;
 	if (s->sasl == SASL_BARE_TOKEN)
-		authenticate(s, (struct kafka_str){ (const char *)r->in.p, len });
+		authenticate(s, (struct kafka_str){ (const char *)s->body.p, len });
 	else
 		start_request(s);
 }
@@ -431,7 +472,7 @@ bool kafka_session_is_authenticated(const struct kafka_session *s)
 
 size_t kafka_session_buffered(const struct kafka_session *s)
 {
-	return s->in.cap + s->held + s->request.out.cap;
+	return s->in.cap + s->held + s->request.pool.bytes + s->request.out.cap;
 }
 
 struct kafka_session *kafka_session_new(struct kafka_server *server, const char *host,

@@ -34,7 +34,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 /* The low two bits of a step's first byte select a connection, and the others one of these. */
 enum step {
 	STEP_AUTHENTICATE,
-	STEP_REQUEST, /* API key u8, version u8, length u16, body */
+	STEP_REQUEST, /* API key u8, version u8, length u16, the bytes after the client ID */
 	STEP_BYTES,   /* length u8, bytes */
 	STEP_DISCONNECT,
 	STEP_WAIT,     /* u8: the square root of the milliseconds */
@@ -235,13 +235,13 @@ static void start(struct script *s)
 							  .brokers = s->brokers[1] });
 }
 
-static void send_request(struct connection *c, int key, int version, const void *body, size_t n)
+static void send_request(struct connection *c, int16_t key, int16_t version, const void *body,
+			 size_t n)
 {
-	kafka_put_i32(&c->unsent, (int32_t)(10 + n));
-	kafka_put_i16(&c->unsent, key);
-	kafka_put_i16(&c->unsent, version);
-	kafka_put_i32(&c->unsent, (int32_t)c->requests++);
-	kafka_put_string(&c->unsent, NULL);
+	put_be32(buf_extend(&c->unsent, 4), (uint32_t)(10 + n));
+	kafka_encode_header(
+		&c->unsent,
+		&(struct kafka_header){ key, version, .correlation_id = (int32_t)c->requests++ });
 	buf_put(&c->unsent, body, n);
 }
 
@@ -272,8 +272,8 @@ static void run_step(struct script *s, struct cursor *in)
 		c->session = kafka_session_new(s->server, "::1", ignore_wake, NULL);
 	switch (bits / CONNECTIONS % STEP_KINDS) {
 	case STEP_AUTHENTICATE:
-		send_request(c, KAFKA_SASL_HANDSHAKE, 1, "\0\5PLAIN", 7);
-		send_request(c, KAFKA_SASL_AUTHENTICATE, 1, "\0\0\0\4\0a\0s", 8);
+		send_request(c, kafka_sasl_handshake_api.key, 1, "\0\5PLAIN", 7);
+		send_request(c, kafka_sasl_authenticate_api.key, 1, "\0\0\0\4\0a\0s", 8);
 		break;
 	case STEP_REQUEST:
 		a = cursor_u8(in);

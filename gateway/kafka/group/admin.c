@@ -1,200 +1,242 @@
-/* Kafka's ListGroups, DescribeGroups and DeleteGroups. An auditor sees only its own groups. */
-#include "base/alloc.h"
+/* Kafka's ListGroups, DescribeGroups, DeleteGroups and OffsetDelete. An auditor sees only its own
+ * groups. */
 #include "consensus/node.h"
 #include "gateway/kafka/group/coordinator.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/routing/consumer_change.h"
 #include "gateway/routing/shard_batch.h"
 
-#include <stdlib.h>
+#include <strings.h>
 
-/* Reads an array of group names. Returns their number, and the elements in *names. */
-static int32_t get_names(struct kafka_request *r, struct cursor *names)
-{
-	int32_t count = kafka_get_count(&r->in, KAFKA_TOPICS_MAX), i;
-
-	r->in.bad |= count < 0;
-	*names = r->in;
-	for (i = 0; i < count; i++)
-		kafka_get_string(&r->in);
-	return count;
-}
+#define GROUP_TYPE "classic"
+#define GROUP_OPERATIONS (KAFKA_MAY_READ | KAFKA_MAY_DESCRIBE | KAFKA_MAY_DELETE)
 
 /* ---- ListGroups -------------------------------------------------------------------------- */
 
-/* Appends the caller's groups that have `shard` as their home, and returns their number. */
-static int32_t list_shard(struct kafka_request *r, uint32_t shard,
-			  const struct consumer_id *auditor)
+static bool passes_filter(struct kafka_name_array filter, const char *value)
+{
+	for (int32_t i = 0; i < filter.n; i++)
+		if (filter.items[i].name.len == strlen(value) &&
+		    !strncasecmp(filter.items[i].name.p, value, strlen(value)))
+			return true;
+	return !filter.n;
+}
+
+/* Appends a struct kafka_listed_group for each of the caller's groups whose home is `shard`. */
+static void list_shard(struct kafka_request *r, uint32_t shard, struct buf *list)
 {
 	struct fsm *fsm = group_leader_fsm(r->env, shard, NULL);
 	struct consumer_state state;
 	struct buf states = BUF_INIT;
-	int32_t count = 0;
 
 	if (!fsm)
-		return 0;
+		return;
 	/* The query scans the groups of all auditors. */
 	kafka_charge(r, (size_t)4 * KAFKA_COST_STEP);
-	consumer_fsm_list(fsm, auditor->auditor, &states);
+	consumer_fsm_list(fsm, r->principal, &states);
 	for (struct bytes rest = buf_bytes(&states); consumer_state_next(&rest, &state);) {
+		const struct kafka_group *group;
+		struct kafka_listed_group listed;
+
 		if (group_home(r->env, &state.id) != shard)
 			continue;
-		kafka_put_string(&r->out, state.id.name);
-		kafka_put_string(&r->out,
-				 group_protocol_type(group_lookup(r->env->groups, &state.id)));
-		count++;
+		group = group_lookup(r->env->groups, &state.id);
+		if (!passes_filter(r->req.list_groups.states, group_state_name(group)))
+			continue;
+		listed = (struct kafka_listed_group){ kafka_copy(r, kafka_text(state.id.name)),
+						      kafka_text(group_protocol_type(group)),
+						      kafka_text(group_state_name(group)),
+						      kafka_text(GROUP_TYPE) };
+		buf_put(list, &listed, sizeof listed);
 	}
 	buf_release(&states);
-	return count;
 }
 
 void kafka_list_groups(struct kafka_request *r)
 {
-	struct consumer_id id;
-	int32_t count = 0;
-	uint32_t shard;
-	size_t count_at;
+	struct kafka_listed_group_array *groups = &r->res.list_groups.groups;
+	struct buf list = BUF_INIT;
 
-	if (!kafka_decoded(r))
-		return;
-	consumer_id_set(&id, r->principal, "*", 1);
-	id.name[0] = 0;
-	group_put_throttle(r, 1);
-	kafka_put_i16(&r->out, KAFKA_NONE);
-	count_at = r->out.len;
-	kafka_put_i32(&r->out, 0);
-	for (shard = 0; id.auditor[0] && shard < node_shard_count(r->env->node); shard++)
-		count += list_shard(r, shard, &id);
-	kafka_set_i32(&r->out, count_at, count);
+	/* An empty name would select the groups of all auditors. */
+	if (r->principal[0] && passes_filter(r->req.list_groups.types, GROUP_TYPE))
+		for (uint32_t shard = 0; shard < node_shard_count(r->env->node); shard++)
+			list_shard(r, shard, &list);
+	groups->items = (void *)list.data;
+	groups->n = (int32_t)(list.len / sizeof *groups->items);
 	kafka_respond(r);
+	buf_release(&list);
 }
 
 /* ---- DescribeGroups ---------------------------------------------------------------------- */
 
-static const char *unloaded_state_name(const struct kafka_env *env, const struct consumer_id *id)
+static bool is_stored(const struct kafka_env *env, const struct consumer_id *id)
 {
 	struct consumer_state stored;
 
-	return consumer_fsm_get(group_leader_fsm(env, group_home(env, id), NULL), id, &stored) ?
-		       "Empty" :
-		       "Dead";
+	return consumer_fsm_get(group_leader_fsm(env, group_home(env, id), NULL), id, &stored);
 }
 
-static void describe_group(struct kafka_request *r, struct kafka_str name)
+/* Returns the memory of the group's members, which bounds the size of its description. */
+static size_t describe_group(struct kafka_request *r, struct kafka_described_group *out)
 {
-	struct kafka_group *group = NULL;
+	struct kafka_group *group;
 	struct consumer_id id;
-	/* Only a request that repeats a name can exceed this size. */
-	enum kafka_error error = r->out.len > GROUP_BYTES_PER_AUDITOR_MAX ?
-					 KAFKA_INVALID_REQUEST :
-					 group_find(r, name, &id, &group);
 
-	kafka_put_i16(&r->out, error);
-	kafka_put_str(&r->out, name);
-	if (group) {
-		group_describe(r, group);
-	} else {
-		kafka_put_string(&r->out, error ? "" : unloaded_state_name(r->env, &id));
-		kafka_put_string(&r->out, error ? "" : group_protocol_type(NULL));
-		kafka_put_string(&r->out, ""); /* protocol_data */
-		kafka_put_i32(&r->out, 0);     /* members */
-	}
-	if (r->version >= 3)
-		kafka_put_i32(&r->out, KAFKA_OPERATIONS_OMITTED);
+	out->error_code = group_find(r, out->group_id, &id, &group);
+	if (out->error_code)
+		return 0;
+	out->state = kafka_text(group || is_stored(r->env, &id) ? group_state_name(group) : "Dead");
+	out->protocol_type = kafka_text(group_protocol_type(group));
+	if (r->req.describe_groups.include_authorized_operations)
+		out->authorized_operations = GROUP_OPERATIONS;
+	if (!group)
+		return 0;
+	group_describe(r, group, out);
+	return group_bytes(group);
 }
 
 void kafka_describe_groups(struct kafka_request *r)
 {
-	struct cursor names;
-	int32_t count = get_names(r, &names);
+	auto names = r->req.describe_groups.groups;
+	auto groups = KAFKA_NEW(r, r->res.describe_groups.groups, names.n);
+	size_t bytes = 0;
 
-	if (r->version >= 3)
-		kafka_get_i8(&r->in); /* include_authorized_operations */
-	if (!kafka_decoded(r))
-		return;
-	group_put_throttle(r, 1);
-	kafka_put_i32(&r->out, count);
-	while (count-- > 0)
-		describe_group(r, kafka_get_string(&names));
+	for (int32_t i = 0; i < names.n; i++) {
+		groups[i].group_id = names.items[i].name;
+		groups[i].authorized_operations = KAFKA_OPERATIONS_OMITTED;
+		/* Only a request that repeats a name can exceed this size. */
+		if (bytes > GROUP_BYTES_PER_AUDITOR_MAX)
+			groups[i].error_code = KAFKA_INVALID_REQUEST;
+		else
+			bytes += describe_group(r, &groups[i]);
+	}
 	kafka_respond(r);
 }
 
-/* ---- DeleteGroups ------------------------------------------------------------------------ */
+/* ---- DeleteGroups and OffsetDelete ------------------------------------------------------- */
 
-/* Deletes one group after another. */
 struct deletion {
 	struct consumer_change change;
 	struct kafka_request *r;
-	struct cursor names; /* the groups that remain */
+	int32_t next; /* the position of the current group in a DeleteGroups request */
 };
-
-static void delete_next(struct kafka_request *r);
-
-static void on_deleted(struct consumer_change *change)
-{
-	struct deletion *d = container_of(change, struct deletion, change);
-	enum kafka_error error = KAFKA_COORDINATOR_NOT_AVAILABLE;
-
-	if (change->status == ST_NOT_FOUND)
-		error = KAFKA_GROUP_ID_NOT_FOUND;
-	else if (change->status == ST_HELD)
-		error = KAFKA_NON_EMPTY_GROUP;
-	else if (!change->status && !change->err)
-		error = KAFKA_NONE;
-	kafka_put_i16(&d->r->out, error);
-	delete_next(d->r);
-}
-
-static void delete_next(struct kafka_request *r)
-{
-	struct deletion *d = r->arg;
-	/* A deletion locks the group, and then writes to every shard. */
-	size_t cost = (size_t)KAFKA_COST_WRITE * (1 + node_shard_count(r->env->node));
-
-	if (!kafka_admit(r, delete_next))
-		return;
-	while (cursor_left(&d->names)) {
-		struct kafka_str name = kafka_get_string(&d->names);
-		struct kafka_group *group;
-		enum kafka_error error = group_find(r, name, &d->change.id, &group);
-
-		kafka_put_str(&r->out, name);
-		if (!error && !(group && group_member_count(group))) {
-			d->change.fence = group ? group_fence(r->env->groups, &d->change.id) : 0;
-			kafka_charge(r, cost);
-			consumer_change_start(&d->change, r->env->router);
-			return;
-		}
-		kafka_put_i16(&r->out, error ? error : KAFKA_NON_EMPTY_GROUP);
-	}
-	free(d);
-	kafka_respond(r);
-}
 
 static void cancel_deletion(struct kafka_request *r)
 {
 	struct deletion *d = r->arg;
 
 	shard_batch_cancel(&d->change.batch);
-	free(d);
+}
+
+static void prepare_deletion(struct kafka_request *r, void (*done)(struct consumer_change *))
+{
+	struct deletion *d = kafka_alloc(r, sizeof *d);
+
+	d->change.action = CONSUMER_DELETE;
+	d->change.done = done;
+	d->r = r;
+	r->arg = d;
+	r->cancel = cancel_deletion;
+}
+
+/* Returns an error, or KAFKA_NONE if the callback will run or has run. */
+static enum kafka_error start_deletion(struct kafka_request *r, struct kafka_str name)
+{
+	struct deletion *d = r->arg;
+	struct kafka_group *group;
+	enum kafka_error error = group_find(r, name, &d->change.id, &group);
+
+	if (error)
+		return error;
+	if (group && group_member_count(group))
+		return KAFKA_NON_EMPTY_GROUP;
+	d->change.fence = group ? group_fence(r->env->groups, &d->change.id) : 0;
+	/* A deletion locks the group, and then writes to every shard. */
+	kafka_charge(r, (size_t)KAFKA_COST_WRITE * (1 + node_shard_count(r->env->node)));
+	consumer_change_start(&d->change, r->env->router);
+	return KAFKA_NONE;
+}
+
+static enum kafka_error deletion_error(const struct consumer_change *change)
+{
+	if (change->status == ST_NOT_FOUND)
+		return KAFKA_GROUP_ID_NOT_FOUND;
+	if (change->status == ST_HELD)
+		return KAFKA_NON_EMPTY_GROUP;
+	return change->status || change->err ? KAFKA_COORDINATOR_NOT_AVAILABLE : KAFKA_NONE;
+}
+
+static void delete_next_group(struct kafka_request *r)
+{
+	struct deletion *d = r->arg;
+
+	if (!kafka_admit(r, delete_next_group))
+		return;
+	for (; d->next < r->req.delete_groups.groups.n; d->next++) {
+		struct kafka_deleted_group *result = &r->res.delete_groups.results.items[d->next];
+		enum kafka_error error;
+
+		result->group_id = r->req.delete_groups.groups.items[d->next].name;
+		error = start_deletion(r, result->group_id);
+		if (!error)
+			return;
+		result->error_code = error;
+	}
+	kafka_respond(r);
+}
+
+static void on_group_deleted(struct consumer_change *change)
+{
+	struct deletion *d = container_of(change, struct deletion, change);
+
+	d->r->res.delete_groups.results.items[d->next++].error_code = deletion_error(change);
+	delete_next_group(d->r);
 }
 
 void kafka_delete_groups(struct kafka_request *r)
 {
-	struct cursor names;
-	int32_t count = get_names(r, &names);
-	struct deletion *d;
+	KAFKA_NEW(r, r->res.delete_groups.results, r->req.delete_groups.groups.n);
+	prepare_deletion(r, on_group_deleted);
+	delete_next_group(r);
+}
 
-	if (!kafka_decoded(r))
-		return;
-	group_put_throttle(r, 0);
-	kafka_put_i32(&r->out, count);
-	d = xcalloc(1, sizeof *d);
-	d->change.action = CONSUMER_DELETE;
-	d->change.done = on_deleted;
-	d->r = r;
-	d->names = names;
-	r->arg = d;
-	r->cancel = cancel_deletion;
-	delete_next(r);
+static void respond_to_offset_delete(struct kafka_request *r, enum kafka_error error)
+{
+	struct kafka_offset_delete_response *res = &r->res.offset_delete;
+
+	if (error == KAFKA_NON_EMPTY_GROUP)
+		error = KAFKA_GROUP_SUBSCRIBED_TO_TOPIC;
+	else if (error != KAFKA_POLICY_VIOLATION)
+		res->error_code = error;
+	KAFKA_ECHO_PARTITIONS(r, res->topics, r->req.offset_delete.topics, .error_code = error);
+	for (int32_t t = 0; t < res->topics.n; t++) {
+		const struct kafka_topic_errors *topic = &res->topics.items[t];
+
+		for (int32_t i = 0; i < topic->partitions.n; i++)
+			if (!kafka_is_partition(topic->name, topic->partitions.items[i].index,
+						node_shard_count(r->env->node)))
+				topic->partitions.items[i].error_code =
+					KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+	}
+	kafka_respond(r);
+}
+
+static void on_offsets_deleted(struct consumer_change *change)
+{
+	respond_to_offset_delete(container_of(change, struct deletion, change)->r,
+				 deletion_error(change));
+}
+
+/* A shard stores a group's offset together with its fencing token, so an offset can be deleted only
+ * with the group. */
+void kafka_offset_delete(struct kafka_request *r)
+{
+	uint32_t n_shards = node_shard_count(r->env->node);
+	enum kafka_error error = KAFKA_POLICY_VIOLATION;
+
+	prepare_deletion(r, on_offsets_deleted);
+	if (!memchr(kafka_named_shards(r, r->req.offset_delete.topics, n_shards), false, n_shards))
+		error = start_deletion(r, r->req.offset_delete.group_id);
+	if (error)
+		respond_to_offset_delete(r, error);
 }

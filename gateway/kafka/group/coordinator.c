@@ -66,12 +66,6 @@ static struct group_lease *to_group(struct list *link)
 	return container_of(link, struct group_lease, link);
 }
 
-void group_put_throttle(struct kafka_request *r, int since_version)
-{
-	if (r->version >= since_version)
-		kafka_put_i32(&r->out, 0);
-}
-
 uint32_t group_home(const struct kafka_env *env, const struct consumer_id *id)
 {
 	return consumer_home_shard(id, node_initial_shard_count(env->node));
@@ -285,7 +279,7 @@ static struct group_lease *new_group(struct kafka_groups *groups, const struct c
 }
 
 enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *id,
-			    kafka_handler *handler, struct cursor body)
+			    kafka_handler *handler)
 {
 	static const struct shard_batch_ops claim_ops = { claim_group, .done = on_claim_done };
 	struct group_lease *group = find_lease(r->env->groups, id);
@@ -306,7 +300,6 @@ enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *i
 	loader = xcalloc(1, sizeof *loader);
 	*loader = (struct loader){ .request = r, .handler = handler };
 	list_append(&group->loaders, &loader->link);
-	r->in = body;
 	r->arg = loader;
 	r->cancel = cancel_loader;
 	if (is_new)
@@ -361,31 +354,43 @@ static void renew_if_due(struct group_lease *group, uint64_t now)
 
 /* ---- Public interface -------------------------------------------------------------------- */
 
+static struct kafka_coordinator find_coordinator(struct kafka_request *r, struct kafka_str name)
+{
+	struct kafka_coordinator found = { .key = name, .node_id = -1, .port = -1 };
+	const struct kafka_broker *broker;
+	struct consumer_id id;
+
+	found.error_code = r->req.find_coordinator.key_type == KEY_TYPE_GROUP ?
+				   resolve_name(r, name, &id) :
+				   KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+	if (found.error_code)
+		return found;
+	broker = kafka_broker(r->env, kafka_shard_leader(r->env, group_home(r->env, &id), NULL));
+	if (broker)
+		return (struct kafka_coordinator){ name, broker->id, kafka_text(broker->host),
+						   .port = broker->port };
+	found.error_code = KAFKA_COORDINATOR_NOT_AVAILABLE;
+	return found;
+}
+
 void kafka_find_coordinator(struct kafka_request *r)
 {
-	struct kafka_str name = kafka_get_string(&r->in);
-	int key_type = r->version >= 1 ? kafka_get_i8(&r->in) : KEY_TYPE_GROUP;
-	const struct kafka_broker *broker = NULL;
-	struct consumer_id id;
-	enum kafka_error error;
+	auto keys = r->req.find_coordinator.keys;
+	auto coordinators = KAFKA_NEW(r, r->res.find_coordinator.coordinators, keys.n);
 
-	if (!kafka_decoded(r))
-		return;
-	error = key_type == KEY_TYPE_GROUP ? resolve_name(r, name, &id) :
-					     KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-	if (!error) {
-		uint64_t leader = kafka_shard_leader(r->env, group_home(r->env, &id), NULL);
+	for (int32_t i = 0; i < keys.n; i++)
+		coordinators[i] = find_coordinator(r, keys.items[i].name);
+	kafka_respond(r);
+}
 
-		broker = leader ? kafka_broker(r->env, leader) : NULL;
-		error = broker ? KAFKA_NONE : KAFKA_COORDINATOR_NOT_AVAILABLE;
-	}
-	group_put_throttle(r, 1);
-	kafka_put_i16(&r->out, error);
-	if (r->version >= 1)
-		kafka_put_string(&r->out, NULL); /* error_message */
-	kafka_put_i32(&r->out, broker ? broker->id : -1);
-	kafka_put_string(&r->out, broker ? broker->host : "");
-	kafka_put_i32(&r->out, broker ? broker->port : -1);
+/* If this API were not advertised, librdkafka would wait for it for ever, without an error. A Kafka
+ * broker on which the protocol of KIP-848 is disabled also responds with this error. */
+void kafka_consumer_group_heartbeat(struct kafka_request *r)
+{
+	kafka_warn_unsupported(r, false);
+	r->res.consumer_group_heartbeat.error_code = KAFKA_UNSUPPORTED_VERSION;
+	r->res.consumer_group_heartbeat.error_message =
+		kafka_text("Quipu supports only group.protocol=classic");
 	kafka_respond(r);
 }
 

@@ -17,10 +17,10 @@ enum kafka_error group_find(struct kafka_request *r, struct kafka_str name, stru
 			    struct kafka_group **group);
 
 /* Loads a group for which group_find() returned NULL. Returns an error for the response, or
- * KAFKA_NONE if it has taken over the request. It then calls `handler` again, with `body` as
- * r->in, once the load has succeeded or failed. */
+ * KAFKA_NONE if it has taken over the request. It then calls `handler` again, once the load has
+ * succeeded or failed. */
 enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *id,
-			    kafka_handler *handler, struct cursor body);
+			    kafka_handler *handler);
 
 /* Returns the group if it is loaded, or else NULL. */
 struct kafka_group *group_lookup(struct kafka_groups *groups, const struct consumer_id *id);
@@ -41,8 +41,5 @@ uint32_t group_home(const struct kafka_env *env, const struct consumer_id *id);
 
 /* Returns true if the limits allow a group of `auditor` to use `bytes` more. */
 bool group_has_room(const struct kafka_groups *groups, const char *auditor, size_t bytes);
-
-/* Appends throttle_time_ms if the request's version is at least `since_version`. */
-void group_put_throttle(struct kafka_request *r, int since_version);
 
 #endif

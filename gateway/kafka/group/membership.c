@@ -19,8 +19,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define GROUP_MEMBERS_MAX 256
-#define GROUP_PROTOCOLS_MAX 16 /* assignors that a member may offer */
+#define GROUP_MEMBERS_MAX KAFKA_TOPICS_MAX /* the assignments that a request can hold */
+#define LEAVE_BATCH_VERSION 3 /* before this version, LeaveGroup has no error per member */
 
 #define GROUP_SESSION_MIN_MS 1000
 #define GROUP_TIMEOUT_MAX_MS 1800000 /* of sessions and rebalances */
@@ -42,7 +42,7 @@ struct group_member {
 	char id[GROUP_STRING_SIZE];
 	char instance_id[GROUP_STRING_SIZE]; /* empty unless the member is static */
 	char client_id[GROUP_STRING_SIZE], client_host[64];
-	struct buf protocols; /* the array from its JoinGroup request, validated */
+	struct buf protocols; /* each a name and metadata, as written by buf_lv() */
 	struct buf assignment;
 	uint32_t session_ms, rebalance_ms;
 	uint64_t expires_ms;	       /* monotonic; suspended while a request waits */
@@ -64,9 +64,9 @@ struct kafka_group {
 };
 
 struct join_request {
-	struct kafka_str group, member_id, instance_id, protocol_type;
+	struct kafka_str member_id, instance_id, protocol_type;
 	int32_t session_ms, rebalance_ms;
-	struct cursor protocols;
+	struct cursor protocols; /* in the form of group_member.protocols */
 };
 
 static uint64_t now_ms(const struct kafka_group *group)
@@ -106,7 +106,14 @@ static void store_bytes(struct kafka_group *group, struct buf *field, const void
 
 /* ---- Protocols --------------------------------------------------------------------------- */
 
-/* Returns the elements of a member's array of protocols, each a name and metadata. */
+static struct kafka_str next_value(struct cursor *protocols)
+{
+	struct kafka_str value;
+
+	value.p = (const char *)cursor_lv(protocols, SIZE_MAX, &value.len);
+	return value;
+}
+
 static struct cursor protocols_of(const struct group_member *member)
 {
 	return cursor_of(member->protocols.data, member->protocols.len);
@@ -116,9 +123,9 @@ static struct cursor protocols_of(const struct group_member *member)
 static bool find_protocol(struct cursor protocols, const char *name, struct kafka_str *metadata)
 {
 	while (cursor_left(&protocols)) {
-		bool found = kafka_str_is(kafka_get_string(&protocols), name);
+		bool found = kafka_str_is(next_value(&protocols), name);
 
-		*metadata = kafka_get_bytes(&protocols);
+		*metadata = next_value(&protocols);
 		if (found)
 			return true;
 	}
@@ -134,8 +141,8 @@ static bool select_protocol(const struct kafka_group *group, struct cursor proto
 		struct kafka_str metadata;
 		bool common = true;
 
-		store_string(name, kafka_get_string(&protocols));
-		kafka_get_bytes(&protocols);
+		store_string(name, next_value(&protocols));
+		next_value(&protocols);
 		LIST_FOREACH(l, &group->members)
 			if (!except || to_member(l) != except)
 				common &= find_protocol(protocols_of(to_member(l)), name,
@@ -146,38 +153,39 @@ static bool select_protocol(const struct kafka_group *group, struct cursor proto
 	return false;
 }
 
-static void put_metadata(struct buf *out, const struct group_member *member)
+static struct kafka_str metadata_of(const struct group_member *member)
 {
 	struct kafka_str metadata;
 
 	find_protocol(protocols_of(member), member->group->protocol, &metadata);
-	kafka_put_bytes(out, metadata.p, metadata.len);
+	return metadata;
 }
 
-static void put_assignment(struct buf *out, const struct group_member *member)
+static struct kafka_str assignment_of(const struct group_member *member)
 {
 	/* A ConsumerProtocolAssignment of version 0 without topics or user data. */
-	static const uint8_t no_partitions[2 + 4 + 4];
+	static const char no_partitions[2 + 4 + 4];
 
 	if (member->group->paused)
-		kafka_put_bytes(out, no_partitions, sizeof no_partitions);
-	else
-		kafka_put_bytes(out, member->assignment.data, member->assignment.len);
+		return (struct kafka_str){ no_partitions, sizeof no_partitions };
+	return (struct kafka_str){ (char *)member->assignment.data, member->assignment.len };
+}
+
+static struct kafka_str instance_id_of(const struct group_member *member)
+{
+	return kafka_text(member->instance_id[0] ? member->instance_id : NULL);
 }
 
 /* ---- Responses --------------------------------------------------------------------------- */
 
 static void fail_request(struct kafka_request *r, enum kafka_error error)
 {
-	group_put_throttle(r, r->api == KAFKA_JOIN_GROUP ? 2 : 1);
-	kafka_put_i16(&r->out, error);
-	if (r->api == KAFKA_JOIN_GROUP) {
-		kafka_put_i32(&r->out, -1);    /* generation_id */
-		kafka_put_string(&r->out, ""); /* protocol_name */
-		kafka_put_string(&r->out, ""); /* leader */
-		kafka_put_string(&r->out, ""); /* member_id */
+	if (r->api == &kafka_join_group_api) {
+		r->res.join_group.error_code = error;
+		r->res.join_group.generation_id = -1;
+	} else {
+		r->res.sync_group.error_code = error;
 	}
-	kafka_put_i32(&r->out, 0); /* no members, or an empty assignment */
 	kafka_respond(r);
 }
 
@@ -207,71 +215,63 @@ static void respond_joined(struct kafka_request *r, struct group_member *member,
 			   const char *leader_id)
 {
 	const struct kafka_group *group = member->group;
-	bool leads = !strcmp(member->id, leader_id);
+	struct kafka_join_group_response *res = &r->res.join_group;
 
 	member->knows_id = true;
-	group_put_throttle(r, 2);
-	kafka_put_i16(&r->out, KAFKA_NONE);
-	kafka_put_i32(&r->out, group->generation);
-	kafka_put_string(&r->out, group->protocol);
-	kafka_put_string(&r->out, leader_id);
-	kafka_put_string(&r->out, member->id);
-	kafka_put_i32(&r->out, leads ? (int32_t)group->n_members : 0);
-	LIST_FOREACH(l, &group->members) {
-		const struct group_member *other = to_member(l);
+	res->generation_id = group->generation;
+	res->protocol_type = kafka_text(group->protocol_type);
+	res->protocol_name = kafka_text(group->protocol);
+	res->leader = kafka_text(leader_id);
+	res->member_id = kafka_text(member->id);
+	if (!strcmp(member->id, leader_id)) {
+		struct kafka_joined_member *next = KAFKA_NEW(r, res->members, group->n_members);
 
-		if (!leads)
-			break;
-		kafka_put_string(&r->out, other->id);
-		if (r->version >= 5)
-			kafka_put_string(&r->out,
-					 other->instance_id[0] ? other->instance_id : NULL);
-		put_metadata(&r->out, other);
+		LIST_FOREACH(l, &group->members)
+			*next++ = (struct kafka_joined_member){ kafka_text(to_member(l)->id),
+								instance_id_of(to_member(l)),
+								metadata_of(to_member(l)) };
 	}
 	kafka_respond(r);
 }
 
 static void respond_synced(struct kafka_request *r, const struct group_member *member)
 {
-	group_put_throttle(r, 1);
-	kafka_put_i16(&r->out, KAFKA_NONE);
-	put_assignment(&r->out, member);
+	r->res.sync_group.protocol_type = kafka_text(member->group->protocol_type);
+	r->res.sync_group.protocol_name = kafka_text(member->group->protocol);
+	r->res.sync_group.assignment = assignment_of(member);
 	kafka_respond(r);
 }
 
-static void describe_members(struct kafka_request *r, const struct kafka_group *group)
-{
-	LIST_FOREACH(l, &group->members) {
-		const struct group_member *member = container_of(l, struct group_member, link);
-
-		kafka_put_string(&r->out, member->id);
-		if (r->version >= 4)
-			kafka_put_string(&r->out,
-					 member->instance_id[0] ? member->instance_id : NULL);
-		kafka_put_string(&r->out, member->client_id);
-		kafka_put_string(&r->out, member->client_host);
-		if (group->state == GROUP_STABLE) {
-			put_metadata(&r->out, member);
-			put_assignment(&r->out, member);
-		} else {
-			kafka_put_bytes(&r->out, NULL, 0);
-			kafka_put_bytes(&r->out, NULL, 0);
-		}
-	}
-}
-
-void group_describe(struct kafka_request *r, const struct kafka_group *group)
+const char *group_state_name(const struct kafka_group *group)
 {
 	static const char *const names[] = { [GROUP_EMPTY] = "Empty",
 					     [GROUP_PREPARING] = "PreparingRebalance",
 					     [GROUP_COMPLETING] = "CompletingRebalance",
 					     [GROUP_STABLE] = "Stable" };
 
-	kafka_put_string(&r->out, names[group->state]);
-	kafka_put_string(&r->out, group_protocol_type(group));
-	kafka_put_string(&r->out, group->state == GROUP_STABLE ? group->protocol : "");
-	kafka_put_i32(&r->out, (int32_t)group->n_members);
-	describe_members(r, group);
+	return names[group ? group->state : GROUP_EMPTY];
+}
+
+void group_describe(struct kafka_request *r, const struct kafka_group *group,
+		    struct kafka_described_group *out)
+{
+	struct kafka_described_member *next = KAFKA_NEW(r, out->members, group->n_members);
+
+	if (group->state == GROUP_STABLE)
+		out->protocol_name = kafka_text(group->protocol);
+	LIST_FOREACH(l, &group->members) {
+		const struct group_member *member = to_member(l);
+
+		next->member_id = kafka_text(member->id);
+		next->instance_id = instance_id_of(member);
+		next->client_id = kafka_text(member->client_id);
+		next->client_host = kafka_text(member->client_host);
+		if (group->state == GROUP_STABLE) {
+			next->metadata = metadata_of(member);
+			next->assignment = assignment_of(member);
+		}
+		next++;
+	}
 }
 
 /* ---- Members ----------------------------------------------------------------------------- */
@@ -341,16 +341,6 @@ static enum kafka_error check_identity(const struct group_member *member, struct
 	if (!member)
 		return KAFKA_UNKNOWN_MEMBER_ID;
 	return kafka_str_is(id, member->id) ? KAFKA_NONE : KAFKA_FENCED_INSTANCE_ID;
-}
-
-struct member_ref group_get_member_ref(struct kafka_request *r, int instance_version)
-{
-	struct member_ref ref = { .generation = kafka_get_i32(&r->in) };
-
-	ref.id = kafka_get_string(&r->in);
-	if (r->version >= instance_version)
-		ref.instance_id = kafka_get_nullable_string(&r->in);
-	return ref;
 }
 
 /* Finds the sender in `group`, which may be NULL, checks its generation and extends its session.
@@ -475,26 +465,12 @@ void group_check_timeouts(struct kafka_group *group)
 
 /* ---- JoinGroup --------------------------------------------------------------------------- */
 
-/* Returns false if a string is too long to store. */
-static bool decode_join(struct kafka_request *r, struct join_request *join)
+static bool is_join_storable(const struct kafka_join_group_request *req)
 {
-	bool storable = true;
-	int32_t count;
-
-	*join = (struct join_request){ .group = kafka_get_string(&r->in) };
-	join->session_ms = kafka_get_i32(&r->in);
-	join->rebalance_ms = r->version >= 1 ? kafka_get_i32(&r->in) : join->session_ms;
-	join->member_id = kafka_get_string(&r->in);
-	if (r->version >= 5)
-		join->instance_id = kafka_get_nullable_string(&r->in);
-	join->protocol_type = kafka_get_string(&r->in);
-	count = kafka_get_count(&r->in, GROUP_PROTOCOLS_MAX);
-	join->protocols = r->in; /* the array is the last field */
-	while (count-- > 0) {
-		storable &= is_storable(kafka_get_string(&r->in));
-		kafka_get_bytes(&r->in);
-	}
-	return storable && is_storable(join->instance_id) && is_storable(join->protocol_type);
+	for (int32_t i = 0; i < req->protocols.n; i++)
+		if (!is_storable(req->protocols.items[i].name))
+			return false;
+	return is_storable(req->instance_id) && is_storable(req->protocol_type);
 }
 
 /* `member` is NULL for a new member. */
@@ -594,39 +570,56 @@ static void admit_member(struct kafka_request *r, struct kafka_group *group,
 	try_complete_join(group);
 }
 
-void kafka_join_group(struct kafka_request *r)
+static void join_loaded_group(struct kafka_request *r, struct kafka_group *group)
 {
-	struct cursor body = r->in;
+	const struct kafka_join_group_request *req = &r->req.join_group;
+	struct group_member *member = find_member(group, req->member_id, req->instance_id);
+	struct buf protocols = BUF_INIT;
 	struct join_request join;
-	bool storable = decode_join(r, &join);
-	struct group_member *member;
-	struct kafka_group *group;
-	struct consumer_id id;
 	enum kafka_error error;
 
-	if (!kafka_decoded(r))
-		return;
-	/* Joining and later leaving each change the replicated number of members. */
-	kafka_charge(r, (size_t)2 * KAFKA_COST_WRITE);
-	error = group_find(r, join.group, &id, &group);
-	if (!error && !storable)
-		error = KAFKA_INVALID_REQUEST;
-	if (!error &&
-	    (join.session_ms < GROUP_SESSION_MIN_MS || join.session_ms > GROUP_TIMEOUT_MAX_MS))
-		error = KAFKA_INVALID_SESSION_TIMEOUT;
-	if (!error && !group) {
-		error = join.member_id.len ? KAFKA_UNKNOWN_MEMBER_ID :
-					     group_load(r, &id, kafka_join_group, body);
-		if (!error)
-			return;
+	for (int32_t i = 0; i < req->protocols.n; i++) {
+		const struct kafka_join_protocol *protocol = &req->protocols.items[i];
+
+		buf_lv(&protocols, protocol->name.p, protocol->name.len);
+		buf_lv(&protocols, protocol->metadata.p, protocol->metadata.len);
 	}
-	member = find_member(group, join.member_id, join.instance_id);
-	if (!error)
-		error = check_join(group, member, &join);
+	join = (struct join_request){ .member_id = req->member_id,
+				      .instance_id = req->instance_id,
+				      .protocol_type = req->protocol_type,
+				      .session_ms = req->session_timeout_ms,
+				      .rebalance_ms = req->rebalance_timeout_ms,
+				      .protocols = cursor_of(protocols.data, protocols.len) };
+	error = check_join(group, member, &join);
 	if (error)
 		fail_request(r, error);
 	else
 		admit_member(r, group, member, &join);
+	buf_release(&protocols);
+}
+
+void kafka_join_group(struct kafka_request *r)
+{
+	const struct kafka_join_group_request *req = &r->req.join_group;
+	struct kafka_group *group;
+	struct consumer_id id;
+	enum kafka_error error;
+
+	/* Joining and later leaving each change the replicated number of members. */
+	kafka_charge(r, (size_t)2 * KAFKA_COST_WRITE);
+	error = group_find(r, req->group_id, &id, &group);
+	if (!error && !is_join_storable(req))
+		error = KAFKA_INVALID_REQUEST;
+	if (!error && (req->session_timeout_ms < GROUP_SESSION_MIN_MS ||
+		       req->session_timeout_ms > GROUP_TIMEOUT_MAX_MS))
+		error = KAFKA_INVALID_SESSION_TIMEOUT;
+	if (!error && !group)
+		error = req->member_id.len ? KAFKA_UNKNOWN_MEMBER_ID :
+					     group_load(r, &id, kafka_join_group);
+	if (error)
+		fail_request(r, error);
+	else if (group)
+		join_loaded_group(r, group);
 }
 
 /* ---- SyncGroup, Heartbeat and LeaveGroup ------------------------------------------------- */
@@ -644,13 +637,12 @@ static enum kafka_error find_sender(struct kafka_request *r, struct kafka_str na
 	return !error && group->state == GROUP_PREPARING ? KAFKA_REBALANCE_IN_PROGRESS : error;
 }
 
-/* `in` holds the validated elements of the leader's array of assignments. */
-static void complete_sync(struct kafka_group *group, struct cursor in)
+static void complete_sync(struct kafka_group *group, struct kafka_assignment_array assignments)
 {
-	while (cursor_left(&in)) {
-		struct group_member *member = find_member(group, kafka_get_string(&in),
+	for (int32_t i = 0; i < assignments.n; i++) {
+		struct group_member *member = find_member(group, assignments.items[i].member_id,
 							  (struct kafka_str){ 0 });
-		struct kafka_str assignment = kafka_get_bytes(&in);
+		struct kafka_str assignment = assignments.items[i].assignment;
 
 		if (member)
 			store_bytes(group, &member->assignment, assignment.p, assignment.len);
@@ -661,46 +653,46 @@ static void complete_sync(struct kafka_group *group, struct cursor in)
 			respond_synced(take_waiting(to_member(l)), to_member(l));
 }
 
+/* A request need not name the protocol (KIP-559). */
+static bool expects_other_protocol(const struct kafka_sync_group_request *req,
+				   const struct kafka_group *group)
+{
+	return (req->protocol_type.p && !kafka_str_is(req->protocol_type, group->protocol_type)) ||
+	       (req->protocol_name.p && !kafka_str_is(req->protocol_name, group->protocol));
+}
+
 void kafka_sync_group(struct kafka_request *r)
 {
-	struct kafka_str name = kafka_get_string(&r->in);
-	struct member_ref ref = group_get_member_ref(r, 3);
-	int32_t count = kafka_get_count(&r->in, GROUP_MEMBERS_MAX);
-	struct cursor assignments = r->in;
+	const struct kafka_sync_group_request *req = &r->req.sync_group;
+	struct member_ref ref = { req->generation_id, req->member_id, req->instance_id };
 	struct group_member *member = NULL;
-	enum kafka_error error;
+	enum kafka_error error = find_sender(r, req->group_id, &ref, &member);
+	size_t bytes = 0;
 
-	while (count-- > 0) {
-		kafka_get_string(&r->in);
-		kafka_get_bytes(&r->in);
-	}
-	if (!kafka_decoded(r))
-		return;
-	error = find_sender(r, name, &ref, &member);
+	for (int32_t i = 0; i < req->assignments.n; i++)
+		bytes += req->assignments.items[i].assignment.len;
 	if (error) {
 		fail_request(r, error);
+	} else if (expects_other_protocol(req, member->group)) {
+		fail_request(r, KAFKA_INCONSISTENT_GROUP_PROTOCOL);
 	} else if (member->group->state == GROUP_STABLE) {
 		respond_synced(r, member);
-	} else if (!group_has_room(r->env->groups, member->group->id.auditor,
-				   cursor_left(&assignments))) {
+	} else if (!group_has_room(r->env->groups, member->group->id.auditor, bytes)) {
 		fail_request(r, KAFKA_GROUP_MAX_SIZE_REACHED);
 	} else {
 		hold_request(r, member);
 		if (member == leader_of(member->group))
-			complete_sync(member->group, assignments);
+			complete_sync(member->group, req->assignments);
 	}
 }
 
 void kafka_heartbeat(struct kafka_request *r)
 {
-	struct kafka_str name = kafka_get_string(&r->in);
-	struct member_ref ref = group_get_member_ref(r, 3);
+	const struct kafka_heartbeat_request *req = &r->req.heartbeat;
+	struct member_ref ref = { req->generation_id, req->member_id, req->instance_id };
 	struct group_member *member;
 
-	if (!kafka_decoded(r))
-		return;
-	group_put_throttle(r, 1);
-	kafka_put_i16(&r->out, find_sender(r, name, &ref, &member));
+	r->res.heartbeat.error_code = find_sender(r, req->group_id, &ref, &member);
 	kafka_respond(r);
 }
 
@@ -720,36 +712,22 @@ static enum kafka_error remove_member(struct kafka_group *group, struct kafka_st
 
 void kafka_leave_group(struct kafka_request *r)
 {
-	struct kafka_str name = kafka_get_string(&r->in);
-	bool batched = r->version >= 3;
-	int32_t count = batched ? kafka_get_count(&r->in, GROUP_MEMBERS_MAX) : 1, i;
-	struct cursor members = r->in;
+	const struct kafka_leave_group_request *req = &r->req.leave_group;
+	struct kafka_leave_group_response *res = &r->res.leave_group;
 	struct kafka_group *group;
 	struct consumer_id id;
-	enum kafka_error error;
 
-	for (i = 0; i < count; i++) {
-		kafka_get_string(&r->in);
-		if (batched)
-			kafka_get_nullable_string(&r->in);
-	}
-	if (!kafka_decoded(r))
-		return;
-	error = group_find(r, name, &id, &group);
-	if (!error && !batched)
-		error = remove_member(group, kafka_get_string(&members), (struct kafka_str){ 0 });
-	group_put_throttle(r, 1);
-	kafka_put_i16(&r->out, error);
-	if (batched)
-		kafka_put_i32(&r->out, error || count < 0 ? 0 : count);
-	while (batched && !error && cursor_left(&members)) {
-		struct kafka_str member_id = kafka_get_string(&members);
-		struct kafka_str instance_id = kafka_get_nullable_string(&members);
+	res->error_code = group_find(r, req->group_id, &id, &group);
+	KAFKA_NEW(r, res->members, res->error_code ? 0 : req->members.n);
+	for (int32_t i = 0; i < res->members.n; i++) {
+		struct kafka_left_member *left = &res->members.items[i];
 
 		kafka_charge(r, KAFKA_COST_STEP);
-		kafka_put_str(&r->out, member_id);
-		kafka_put_str(&r->out, instance_id);
-		kafka_put_i16(&r->out, remove_member(group, member_id, instance_id));
+		left->member_id = req->members.items[i].member_id;
+		left->instance_id = req->members.items[i].instance_id;
+		left->error_code = remove_member(group, left->member_id, left->instance_id);
+		if (r->version < LEAVE_BATCH_VERSION)
+			res->error_code = left->error_code;
 	}
 	kafka_respond(r);
 }

@@ -25,9 +25,8 @@ uint32_t group_member_count(const struct kafka_group *group);
 size_t group_bytes(const struct kafka_group *group);
 /* The protocol type is not stored, so this returns "consumer" if the group is empty or NULL. */
 const char *group_protocol_type(const struct kafka_group *group);
-
-/* Reads a generation, a member ID and, from `instance_version` on, an instance ID. */
-struct member_ref group_get_member_ref(struct kafka_request *r, int instance_version);
+/* Returns Kafka's name for the state of the group, which is "Empty" for NULL. */
+const char *group_state_name(const struct kafka_group *group);
 
 /* Checks that the sender may commit offsets to `group`, which may be NULL, and extends its
  * session. */
@@ -42,7 +41,8 @@ void group_rebalance(struct kafka_group *group);
 /* Removes the members whose time is up, and completes a rebalance that is due. */
 void group_check_timeouts(struct kafka_group *group);
 
-/* Appends the state, protocol type, protocol and members for a DescribeGroups response. */
-void group_describe(struct kafka_request *r, const struct kafka_group *group);
+/* Sets the protocol and the members for a DescribeGroups response. They point into the group. */
+void group_describe(struct kafka_request *r, const struct kafka_group *group,
+		    struct kafka_described_group *out);
 
 #endif

@@ -1,240 +1,70 @@
 /* Kafka's OffsetCommit and OffsetFetch. Each partition's offset is stored in that partition's
- * shard, so both send a request to every shard that they name. They read their list of partitions
- * twice: first to decode it, and later to respond in the same order. */
-#include "base/alloc.h"
+ * shard, so both send a request to every shard that they name. */
 #include "consensus/node.h"
 #include "gateway/kafka/group/coordinator.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/routing/shard_batch.h"
 #include "services/audit/audit.h"
 
-#include <stdlib.h>
-#include <string.h>
+#define FETCH_MEMORY_MAX (8u << 20) /* an OffsetFetch starts no further group beyond this */
 
-/* The offset of one partition, to commit or as fetched. */
-struct partition {
-	bool requested;
-	enum kafka_error error;
-	int64_t offset; /* negative if there is none */
-	int32_t leader_epoch;
-	struct kafka_str metadata;
-	char *fetched_metadata; /* owns the bytes of `metadata` */
-};
-
-struct offsets_request {
-	struct shard_batch batch;
-	struct kafka_request *r;
-	struct cursor topics; /* the array of topics in the request */
-	struct consumer_id id;
-	uint64_t fence, sequence;
-	enum kafka_error error; /* applies to all partitions */
-	uint32_t n_shards;
-	bool unknown_shard; /* the request names a shard that this node does not know */
-	struct partition partitions[];
-};
-
-static struct offsets_request *to_request(struct shard_batch *batch)
+static void cancel_batch(struct kafka_request *r)
 {
-	return container_of(batch, struct offsets_request, batch);
-}
-
-static void free_request(struct offsets_request *o)
-{
-	uint32_t i;
-
-	for (i = 0; i < o->n_shards; i++)
-		free(o->partitions[i].fetched_metadata);
-	free(o);
-}
-
-static void cancel_request(struct kafka_request *r)
-{
-	struct offsets_request *o = r->arg;
-
-	shard_batch_cancel(&o->batch);
-	free_request(o);
-}
-
-static void start_request(struct offsets_request *o, const struct shard_batch_ops *ops)
-{
-	o->r->arg = o;
-	o->r->cancel = cancel_request;
-	if (o->error)
-		ops->done(&o->batch);
-	else
-		shard_batch_start(&o->batch, ops, o->r->env->router);
-}
-
-/* Reads the fields that follow a partition's index in the request. */
-static struct partition get_partition(const struct kafka_request *r, struct cursor *in)
-{
-	struct partition p = { .requested = true, .offset = -1, .leader_epoch = -1 };
-
-	if (r->api == KAFKA_OFFSET_FETCH)
-		return p;
-	p.offset = kafka_get_i64(in);
-	if (r->version >= 6)
-		p.leader_epoch = kafka_get_i32(in);
-	p.metadata = kafka_get_nullable_string(in);
-	if (p.metadata.len > CONSUMER_METADATA_MAX)
-		p.error = KAFKA_OFFSET_METADATA_TOO_LARGE;
-	else if (p.offset < 0 || (uint64_t)p.offset > U53_MAX)
-		p.error = KAFKA_OFFSET_OUT_OF_RANGE;
-	return p;
-}
-
-static struct partition *find_partition(struct offsets_request *o, struct kafka_str topic,
-					int32_t index)
-{
-	bool exists = kafka_str_is(topic, KAFKA_TOPIC) && index >= 0 &&
-		      (uint32_t)index < o->n_shards;
-
-	return exists ? &o->partitions[index] : NULL;
-}
-
-/* Reads the array of topics, which ends both requests. Returns NULL if it rejected the request. */
-static struct offsets_request *decode_topics(struct kafka_request *r)
-{
-	uint32_t n_shards = node_shard_count(r->env->node), i;
-	struct offsets_request *o = xcalloc(1, sizeof *o + n_shards * sizeof *o->partitions);
-	int32_t topics, count, allowed = KAFKA_PARTITIONS_MAX;
-
-	o->r = r;
-	o->n_shards = n_shards;
-	o->topics = r->in;
-	topics = kafka_get_count(&r->in, KAFKA_TOPICS_MAX);
-	r->in.bad |= topics < 0 && (r->api == KAFKA_OFFSET_COMMIT || r->version < 2);
-	for (i = 0; topics < 0 && !r->in.bad && i < n_shards; i++) /* null selects all */
-		o->partitions[i] = get_partition(r, &r->in);
-	while (topics-- > 0) {
-		struct kafka_str topic = kafka_get_string(&r->in);
-
-		count = kafka_get_count(&r->in, allowed);
-		allowed -= count;
-		r->in.bad |= count < 0;
-		while (count-- > 0 && !r->in.bad) {
-			int32_t index = kafka_get_i32(&r->in);
-			struct partition *p = find_partition(o, topic, index);
-			struct partition decoded = get_partition(r, &r->in);
-
-			if (p)
-				*p = decoded;
-			else if (kafka_str_is(topic, KAFKA_TOPIC) && (uint32_t)index < SHARDS_MAX)
-				o->unknown_shard = true;
-		}
-	}
-	if (kafka_decoded(r))
-		return o;
-	free_request(o);
-	return NULL;
-}
-
-/* Appends the fields that follow a partition's index in the response. `p` is NULL if there is no
- * such partition. */
-static void put_partition(const struct offsets_request *o, struct partition *p)
-{
-	struct kafka_request *r = o->r;
-
-	if (r->api == KAFKA_OFFSET_COMMIT) {
-		kafka_put_i16(&r->out, o->error ? o->error :
-				       p	? p->error :
-						  KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
-		return;
-	}
-	kafka_put_i64(&r->out, p ? p->offset : -1);
-	if (r->version >= 5)
-		kafka_put_i32(&r->out, p ? p->leader_epoch : -1);
-	kafka_put_str(&r->out, p && p->metadata.len ? p->metadata : (struct kafka_str){ "", 0 });
-	kafka_put_i16(&r->out, o->error);
-	/* Otherwise a request that repeats a partition could produce a huge response. */
-	if (p)
-		p->metadata.len = 0;
-}
-
-static void put_committed_partitions(struct offsets_request *o)
-{
-	struct buf *out = &o->r->out;
-	int32_t count = 0;
-	uint32_t i;
-
-	for (i = 0; i < o->n_shards; i++)
-		count += !o->error && o->partitions[i].offset >= 0;
-	kafka_put_i32(out, count > 0);
-	if (!count)
-		return;
-	kafka_put_string(out, KAFKA_TOPIC);
-	kafka_put_i32(out, count);
-	for (i = 0; i < o->n_shards; i++) {
-		if (o->partitions[i].offset < 0)
-			continue;
-		kafka_put_i32(out, (int32_t)i);
-		put_partition(o, &o->partitions[i]);
-	}
-}
-
-static void respond(struct shard_batch *batch)
-{
-	struct offsets_request *o = to_request(batch);
-	struct kafka_request *r = o->r;
-	int32_t topics = kafka_get_count(&o->topics, KAFKA_TOPICS_MAX), count;
-
-	group_put_throttle(r, 3);
-	if (topics < 0)
-		put_committed_partitions(o);
-	else
-		kafka_put_i32(&r->out, topics);
-	while (topics-- > 0) {
-		struct kafka_str topic = kafka_get_string(&o->topics);
-
-		count = kafka_get_count(&o->topics, KAFKA_PARTITIONS_MAX);
-		kafka_put_str(&r->out, topic);
-		kafka_put_i32(&r->out, count);
-		while (count-- > 0) {
-			int32_t index = kafka_get_i32(&o->topics);
-
-			get_partition(r, &o->topics);
-			kafka_put_i32(&r->out, index);
-			put_partition(o, find_partition(o, topic, index));
-		}
-	}
-	if (r->api == KAFKA_OFFSET_FETCH && r->version >= 2)
-		kafka_put_i16(&r->out, o->error);
-	free_request(o);
-	kafka_respond(r);
+	shard_batch_cancel(r->arg);
 }
 
 /* ---- OffsetCommit ------------------------------------------------------------------------ */
 
+struct commit {
+	struct shard_batch batch;
+	struct kafka_request *r;
+	struct consumer_id id;
+	uint64_t fence, sequence;
+	uint32_t n_shards;
+	struct {
+		const struct kafka_commit_partition *wanted; /* the last in the request, or NULL */
+		enum kafka_error error;
+	} shards[];
+};
+
+static struct commit *to_commit(struct shard_batch *batch)
+{
+	return container_of(batch, struct commit, batch);
+}
+
 static void commit_partition(struct shard_batch *batch, uint32_t shard)
 {
-	struct offsets_request *o = to_request(batch);
-	const struct partition *p = &o->partitions[shard];
-	struct consumer_commit_offset_request req = {
-		.id = o->id,
-		.fence = o->fence,
-		.sequence = o->sequence,
-		.offset = (uint64_t)p->offset,
-		.leader_epoch = p->leader_epoch < 0 ? 0 : (uint32_t)p->leader_epoch + 1,
-		.metadata = bytes_of(p->metadata.p, p->metadata.len),
-	};
+	struct commit *c = to_commit(batch);
+	const struct kafka_commit_partition *p = shard < c->n_shards ? c->shards[shard].wanted :
+								       NULL;
+	struct consumer_commit_offset_request req = { c->id, c->fence, .sequence = c->sequence };
 
-	if (!p->requested || p->error)
+	if (!p)
 		return;
-	kafka_charge(o->r, KAFKA_COST_WRITE);
-	shard_batch_call(batch, consumer_commit_offset(&req, NULL));
+	if (p->metadata.len > CONSUMER_METADATA_MAX) {
+		c->shards[shard].error = KAFKA_OFFSET_METADATA_TOO_LARGE;
+	} else if ((uint64_t)p->offset > U53_MAX) {
+		c->shards[shard].error = KAFKA_OFFSET_OUT_OF_RANGE;
+	} else {
+		req.offset = (uint64_t)p->offset;
+		req.leader_epoch = p->leader_epoch < 0 ? 0 : (uint32_t)p->leader_epoch + 1;
+		req.metadata = bytes_of(p->metadata.p, p->metadata.len);
+		kafka_charge(c->r, KAFKA_COST_WRITE);
+		shard_batch_call(batch, consumer_commit_offset(&req, NULL));
+	}
 }
 
 static void on_commit_result(struct shard_batch *batch, int status)
 {
-	struct offsets_request *o = to_request(batch);
-	enum kafka_error *error = &o->partitions[batch->shard].error;
+	struct commit *c = to_commit(batch);
+	enum kafka_error *error = &c->shards[batch->shard].error;
 
 	switch (status) {
 	case ST_OK:
 		break;
 	case ST_CHANGED: /* another coordinator or an operator has taken over */
 		*error = KAFKA_UNKNOWN_MEMBER_ID;
-		group_on_fenced(o->r->env->groups, &o->id, o->fence);
+		group_on_fenced(c->r->env->groups, &c->id, c->fence);
 		break;
 	case ST_AHEAD:
 		*error = KAFKA_OFFSET_OUT_OF_RANGE;
@@ -247,94 +77,196 @@ static void on_commit_result(struct shard_batch *batch, int status)
 	}
 }
 
-void kafka_offset_commit(struct kafka_request *r)
+static void on_commit_done(struct shard_batch *batch)
 {
-	static const struct shard_batch_ops ops = { commit_partition, on_commit_result, respond };
-	struct cursor body = r->in;
-	struct kafka_str name = kafka_get_string(&r->in);
-	struct member_ref ref = group_get_member_ref(r, 7);
-	struct offsets_request *o;
-	struct kafka_group *group;
+	struct commit *c = to_commit(batch);
+	struct kafka_topic_errors_array *topics = &c->r->res.offset_commit.topics;
 
-	if (r->version <= 4)
-		kafka_get_i64(&r->in); /* retention_time_ms */
-	o = decode_topics(r);
-	if (!o)
-		return;
-	o->error = group_find(r, name, &o->id, &group);
-	if (!o->error && !group && ref.generation < 0) {
-		o->error = group_load(r, &o->id, kafka_offset_commit, body);
-		if (!o->error) {
-			free_request(o);
-			return;
+	KAFKA_ECHO_PARTITIONS(c->r, *topics, c->r->req.offset_commit.topics,
+			      .error_code = KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+	for (int32_t t = 0; t < topics->n; t++) {
+		for (int32_t i = 0; i < topics->items[t].partitions.n; i++) {
+			struct kafka_partition_error *p = &topics->items[t].partitions.items[i];
+
+			if (kafka_is_partition(topics->items[t].name, p->index, c->n_shards))
+				p->error_code = c->shards[p->index].error;
 		}
 	}
-	if (!o->error)
-		o->error = group_check_commit(group, &ref);
-	if (!o->error) {
-		o->fence = group_fence(r->env->groups, &o->id);
-		o->sequence = group_next_sequence(r->env->groups, &o->id);
+	kafka_respond(c->r);
+}
+
+static void start_commit(struct kafka_request *r, const struct consumer_id *id)
+{
+	static const struct shard_batch_ops ops = { commit_partition, on_commit_result,
+						    on_commit_done };
+	auto topics = r->req.offset_commit.topics;
+	uint32_t n_shards = node_shard_count(r->env->node);
+	struct commit *c = kafka_alloc(r, sizeof *c + n_shards * sizeof *c->shards);
+
+	c->r = r;
+	c->id = *id;
+	c->fence = group_fence(r->env->groups, id);
+	c->sequence = group_next_sequence(r->env->groups, id);
+	c->n_shards = n_shards;
+	for (int32_t t = 0; t < topics.n; t++) {
+		for (int32_t i = 0; i < topics.items[t].partitions.n; i++) {
+			const struct kafka_commit_partition *p =
+				&topics.items[t].partitions.items[i];
+
+			if (kafka_is_partition(topics.items[t].name, p->index, n_shards))
+				c->shards[p->index].wanted = p;
+		}
 	}
-	start_request(o, &ops);
+	r->arg = &c->batch;
+	r->cancel = cancel_batch;
+	shard_batch_start(&c->batch, &ops, r->env->router);
+}
+
+void kafka_offset_commit(struct kafka_request *r)
+{
+	const struct kafka_offset_commit_request *req = &r->req.offset_commit;
+	struct member_ref ref = { req->generation_id, req->member_id, req->instance_id };
+	struct kafka_group *group;
+	struct consumer_id id;
+	enum kafka_error error = group_find(r, req->group_id, &id, &group);
+
+	if (!error && !group && ref.generation < 0) {
+		error = group_load(r, &id, kafka_offset_commit);
+		if (!error)
+			return;
+	}
+	if (!error)
+		error = group_check_commit(group, &ref);
+	if (!error) {
+		start_commit(r, &id);
+		return;
+	}
+	KAFKA_ECHO_PARTITIONS(r, r->res.offset_commit.topics, req->topics, .error_code = error);
+	kafka_respond(r);
 }
 
 /* ---- OffsetFetch ------------------------------------------------------------------------- */
 
-/* A failure of any shard fails the whole request, because a client that receives no offset would
+/* Fetches the offsets of one group after another. */
+struct offset_fetch {
+	struct shard_batch batch;
+	struct kafka_request *r;
+	int32_t position; /* of the current group in the request */
+	struct consumer_id id;
+	enum kafka_error error;
+	uint32_t n_shards;
+	const bool *named;			 /* per shard */
+	struct kafka_partition_offset offsets[]; /* per shard; the offset is -1 if there is none */
+};
+
+static struct offset_fetch *to_fetch(struct shard_batch *batch)
+{
+	return container_of(batch, struct offset_fetch, batch);
+}
+
+static struct kafka_partition_offset no_offset(int32_t index)
+{
+	return (struct kafka_partition_offset){ .index = index, .offset = -1, .leader_epoch = -1 };
+}
+
+/* A failure of any shard fails the whole group, because a client that receives no offset would
  * reset its position. */
 static void on_fetch_result(void *arg, const struct consumer_list_response *res)
 {
-	struct offsets_request *o = to_request(arg);
-	struct partition *p = &o->partitions[o->batch.shard];
+	struct offset_fetch *f = to_fetch(arg);
+	struct kafka_partition_offset *p = &f->offsets[f->batch.shard];
 	struct consumer_state state;
 	struct bytes states = res->states;
 	bool found = consumer_state_next(&states, &state);
 
 	/* An added shard may be about to inherit the group. */
 	if (res->status || (!found && res->inheriting))
-		o->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+		f->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
 	if (!found || state.offset == CONSUMER_NO_OFFSET)
 		return;
 	p->offset = (int64_t)state.offset;
 	p->leader_epoch = (int32_t)((int64_t)state.leader_epoch - 1);
-	p->metadata.len = state.metadata.len;
-	if (p->metadata.len)
-		p->metadata.p = p->fetched_metadata = memcpy(xmalloc(p->metadata.len),
-							     state.metadata.data, p->metadata.len);
+	p->metadata = kafka_copy(
+		f->r, (struct kafka_str){ (const char *)state.metadata.data, state.metadata.len });
 }
 
 static void fetch_partition(struct shard_batch *batch, uint32_t shard)
 {
-	struct offsets_request *o = to_request(batch);
-	struct consumer_list_request req = { o->id };
+	struct offset_fetch *f = to_fetch(batch);
+	struct consumer_list_request req = { f->id };
 
-	if (shard >= o->n_shards || !o->partitions[shard].requested || o->error)
+	if (shard >= f->n_shards || !f->named[shard] || f->error)
 		return;
-	kafka_charge(o->r, KAFKA_COST_STEP);
+	kafka_charge(f->r, KAFKA_COST_STEP);
 	shard_batch_call(batch, consumer_list(&req, on_fetch_result));
+}
+
+static void list_committed_offsets(struct offset_fetch *f, struct kafka_topic_offsets_array *out)
+{
+	struct kafka_partition_offset_array list = { 0 };
+
+	list.items = kafka_alloc(f->r, f->n_shards * sizeof *list.items);
+	for (uint32_t i = 0; i < f->n_shards; i++)
+		if (f->offsets[i].offset >= 0)
+			list.items[list.n++] = f->offsets[i];
+	if (list.n)
+		*KAFKA_NEW(f->r, *out, 1) = (struct kafka_topic_offsets){ kafka_text(KAFKA_TOPIC),
+									  list };
+}
+
+static void list_named_offsets(struct offset_fetch *f, struct kafka_topic_offsets *topic)
+{
+	for (int32_t i = 0; i < topic->partitions.n; i++) {
+		struct kafka_partition_offset *p = &topic->partitions.items[i];
+
+		*p = no_offset(p->index);
+		if (!f->error && kafka_is_partition(topic->name, p->index, f->n_shards)) {
+			*p = f->offsets[p->index];
+			/* Otherwise repeating a partition could cause a huge response. */
+			f->offsets[p->index].metadata.len = 0;
+		}
+		p->error_code = f->error;
+	}
+}
+
+static void fetch_next_group(struct kafka_request *r);
+
+static void end_group(struct offset_fetch *f)
+{
+	struct kafka_request *r = f->r;
+	const struct kafka_group_partitions *wanted =
+		&r->req.offset_fetch.groups.items[f->position];
+	struct kafka_group_offsets *out = &r->res.offset_fetch.groups.items[f->position++];
+
+	out->group_id = wanted->group_id;
+	out->error_code = f->error;
+	KAFKA_ECHO_PARTITIONS(r, out->topics, wanted->topics);
+	for (int32_t t = 0; t < out->topics.n; t++)
+		list_named_offsets(f, &out->topics.items[t]);
+	if (wanted->topics.null && !f->error)
+		list_committed_offsets(f, &out->topics);
+	fetch_next_group(r);
 }
 
 /* Some clients repeat a failed OffsetFetch only when they receive a new assignment. */
 static void on_fetch_done(struct shard_batch *batch)
 {
-	const struct offsets_request *o = to_request(batch);
-	struct kafka_group *group = o->error == KAFKA_COORDINATOR_LOAD_IN_PROGRESS ?
-					    group_lookup(o->r->env->groups, &o->id) :
-					    NULL;
+	struct offset_fetch *f = to_fetch(batch);
+	struct kafka_group *group = f->error ? group_lookup(f->r->env->groups, &f->id) : NULL;
 
 	if (group)
 		group_rebalance(group);
-	respond(batch);
+	end_group(f);
 }
 
 static const struct shard_batch_ops fetch_ops = { fetch_partition, .done = on_fetch_done };
 
 static void on_count_result(void *arg, const struct audit_read_bounds_response *res)
 {
-	struct offsets_request *o = to_request(arg);
+	struct offset_fetch *f = to_fetch(arg);
 
-	if (res->status || res->log.shard_count > o->n_shards)
-		o->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+	if (res->status || res->log.shard_count > f->n_shards)
+		f->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
 }
 
 /* Another broker may have announced an added shard first. Only the metadata shard can confirm that
@@ -343,24 +275,55 @@ static void count_shards(struct shard_batch *batch, uint32_t shard)
 {
 	if (shard)
 		return;
-	kafka_charge(to_request(batch)->r, KAFKA_COST_WRITE);
+	kafka_charge(to_fetch(batch)->r, KAFKA_COST_WRITE);
 	shard_batch_call(batch, audit_read_bounds(NULL, on_count_result));
 }
 
 static void on_count_done(struct shard_batch *batch)
 {
-	start_request(to_request(batch), &fetch_ops);
+	shard_batch_start(batch, &fetch_ops, to_fetch(batch)->r->env->router);
+}
+
+static void fetch_next_group(struct kafka_request *r)
+{
+	static const struct shard_batch_ops count_ops = { count_shards, .done = on_count_done };
+	struct offset_fetch *f = to_fetch(r->arg);
+	const struct kafka_group_partitions *wanted;
+	struct kafka_group *group;
+	bool unknown_shard;
+
+	if (f->position == r->req.offset_fetch.groups.n) {
+		kafka_respond(r);
+		return;
+	}
+	if (f->position && !kafka_admit(r, fetch_next_group))
+		return;
+	wanted = &r->req.offset_fetch.groups.items[f->position];
+	/* After this error, a client asks again for the groups that remain. */
+	f->error = r->pool.bytes > FETCH_MEMORY_MAX ?
+			   KAFKA_COORDINATOR_LOAD_IN_PROGRESS :
+			   group_find(r, wanted->group_id, &f->id, &group);
+	if (f->error) {
+		end_group(f);
+		return;
+	}
+	for (uint32_t i = 0; i < f->n_shards; i++)
+		f->offsets[i] = no_offset((int32_t)i);
+	f->named = kafka_named_shards(r, wanted->topics, SHARDS_MAX);
+	unknown_shard = !wanted->topics.null &&
+			memchr(f->named + f->n_shards, true, SHARDS_MAX - f->n_shards);
+	shard_batch_start(&f->batch, unknown_shard ? &count_ops : &fetch_ops, r->env->router);
 }
 
 void kafka_offset_fetch(struct kafka_request *r)
 {
-	static const struct shard_batch_ops count_ops = { count_shards, .done = on_count_done };
-	struct kafka_str name = kafka_get_string(&r->in);
-	struct offsets_request *o = decode_topics(r);
-	struct kafka_group *group;
+	uint32_t n_shards = node_shard_count(r->env->node);
+	struct offset_fetch *f = kafka_alloc(r, sizeof *f + n_shards * sizeof *f->offsets);
 
-	if (!o)
-		return;
-	o->error = group_find(r, name, &o->id, &group);
-	start_request(o, o->unknown_shard ? &count_ops : &fetch_ops);
+	f->r = r;
+	f->n_shards = n_shards;
+	r->arg = &f->batch;
+	r->cancel = cancel_batch;
+	KAFKA_NEW(r, r->res.offset_fetch.groups, r->req.offset_fetch.groups.n);
+	fetch_next_group(r);
 }

@@ -13,7 +13,6 @@
 #include "base/server/metric.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
-#include "gateway/kafka/handlers.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/kafka/topic/record_batch.h"
 #include "gateway/routing/router.h"
@@ -25,6 +24,8 @@
 #define FETCH_WAIT_MAX_MS 30000
 #define FETCH_READS_MAX 4	   /* concurrent queries of one fetch */
 #define FETCH_ROOM_MIN (64u << 10) /* less space is not worth another query of a partition */
+#define FETCH_PARTITION_HEADER 48  /* bytes before a partition's records, at most */
+#define FETCH_CLIENT_THROTTLES 8   /* from this version on, the client waits (KIP-219) */
 
 struct shard_state {
 	struct list watchers; /* struct partition */
@@ -68,11 +69,7 @@ struct fetch {
 	bool full;		/* one of the partitions is full */
 	bool queued;		/* resume_fetch() will run when a read is admitted */
 	bool leader_changed;	/* in one of the shards, since check_partitions() */
-	int32_t n_topics, n_partitions;
-	struct topic {
-		struct kafka_str name;
-		int32_t n_partitions;
-	} *topics;
+	int32_t n_partitions;
 	struct partition *partitions; /* of all topics, in the order of the request */
 };
 
@@ -95,10 +92,8 @@ static void cancel_read(struct partition *p)
 		end_read(p, p->reserved);
 }
 
-static void free_fetch(struct kafka_request *r)
+static void free_fetch(struct fetch *f)
 {
-	struct fetch *f = r->arg;
-
 	for (int32_t i = 0; i < f->n_partitions; i++) {
 		cancel_read(&f->partitions[i]);
 		list_remove(&f->partitions[i].watch);
@@ -107,23 +102,17 @@ static void free_fetch(struct kafka_request *r)
 	list_remove(&f->woken);
 	f->fetcher->n_fetches--;
 	free(f->partitions);
-	free(f->topics);
 	free(f);
+}
+
+static void cancel_fetch(struct kafka_request *r)
+{
+	free_fetch(r->arg);
 }
 
 /* ---- The response ------------------------------------------------------------------------- */
 
-static void put_response_header(struct kafka_request *r, enum kafka_error error, int32_t n_topics)
-{
-	kafka_put_i32(&r->out, kafka_throttle_ms(r, r->version >= 8));
-	if (r->version >= 7) {
-		kafka_put_i16(&r->out, error);
-		kafka_put_i32(&r->out, 0); /* session_id: the client must send full requests */
-	}
-	kafka_put_i32(&r->out, n_topics);
-}
-
-static void put_partition(struct kafka_request *r, const struct partition *p)
+static void set_result(struct kafka_fetched_partition *result, const struct partition *p)
 {
 	const struct kafka_fetcher *fetcher = p->fetch->fetcher;
 	int64_t start = -1, end = -1;
@@ -131,34 +120,32 @@ static void put_partition(struct kafka_request *r, const struct partition *p)
 	if (!p->error) {
 		start = (int64_t)fetcher->shards[p->index].start;
 		end = (int64_t)node_log_end(fetcher->env->node, (uint32_t)p->index);
+		result->records = (struct kafka_str){ (char *)p->records.data, p->records.len };
 	}
-	kafka_put_i32(&r->out, p->index);
-	kafka_put_i16(&r->out, p->error);
-	kafka_put_i64(&r->out, end); /* high_watermark */
-	kafka_put_i64(&r->out, end); /* last_stable_offset */
-	if (r->version >= 5)
-		kafka_put_i64(&r->out, start);
-	kafka_put_i32(&r->out, 0); /* aborted_transactions */
-	if (r->version >= 11)
-		kafka_put_i32(&r->out, -1); /* preferred_read_replica */
-	kafka_put_bytes(&r->out, p->records.data, p->error ? 0 : p->records.len);
+	result->error_code = p->error;
+	result->log_start_offset = start;
+	result->high_watermark = result->last_stable_offset = end;
 }
 
+/* No query is in flight. The response has no session ID, so the client sends full requests. */
 static void respond(struct fetch *f)
 {
 	struct kafka_request *r = f->request;
-	int32_t next = 0;
+	struct kafka_fetch_response *res = &r->res.fetch;
+	const struct partition *next = f->partitions;
 
-	buf_reserve(&r->out, f->bytes);
-	put_response_header(r, KAFKA_NONE, f->n_topics);
-	for (int32_t i = 0; i < f->n_topics; i++) {
-		kafka_put_str(&r->out, f->topics[i].name);
-		kafka_put_i32(&r->out, f->topics[i].n_partitions);
-		for (int32_t k = 0; k < f->topics[i].n_partitions; k++)
-			put_partition(r, &f->partitions[next++]);
+	res->throttle_time_ms = kafka_throttle_ms(r, r->version >= FETCH_CLIENT_THROTTLES);
+	KAFKA_ECHO_PARTITIONS(r, res->topics, r->req.fetch.topics);
+	for (int32_t t = 0; t < res->topics.n; t++) {
+		struct kafka_fetched_topic *topic = &res->topics.items[t];
+
+		topic->id = r->req.fetch.topics.items[t].id;
+		for (int32_t i = 0; i < topic->partitions.n; i++)
+			set_result(&topic->partitions.items[i], next++);
 	}
-	free_fetch(r);
+	buf_reserve(&r->out, f->bytes + (size_t)(f->n_partitions + 1) * FETCH_PARTITION_HEADER);
 	kafka_respond(r);
+	free_fetch(f);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
@@ -357,58 +344,43 @@ static void on_expired(struct kafka_request *r)
 
 /* ---- The request -------------------------------------------------------------------------- */
 
-static size_t get_size(struct cursor *in, size_t max)
+static size_t clamp_size(int32_t n, size_t max)
 {
-	int32_t n = kafka_get_i32(in);
-
 	return n < 0 ? 0 : min_u64((size_t)n, max);
 }
 
-static void get_partition(struct fetch *f, struct kafka_str topic, struct partition *p)
+/* The versions before the API's first cannot carry record batches. */
+static void add_topic(struct fetch *f, const struct kafka_fetch_topic *topic)
 {
 	struct kafka_request *r = f->request;
+	enum kafka_error error = r->version < r->api->min_version ?
+					 KAFKA_UNSUPPORTED_VERSION :
+					 kafka_check_topic(r->env, topic->name, topic->id);
 
-	*p = (struct partition){ .fetch = f, .index = kafka_get_i32(&r->in) };
-	p->epoch = r->version >= 9 ? kafka_get_i32(&r->in) : -1;
-	p->next = (uint64_t)kafka_get_i64(&r->in); /* a negative offset is out of range */
-	if (r->version >= 5)
-		kafka_get_i64(&r->in); /* log_start_offset, which only followers send */
-	p->max_bytes = get_size(&r->in, f->max_bytes);
-	p->error = kafka_check_partition(r->env, topic, p->index, p->epoch, &p->epoch);
-}
+	for (int32_t i = 0; i < topic->partitions.n; i++) {
+		const struct kafka_fetch_partition *wanted = &topic->partitions.items[i];
+		struct partition *p = &f->partitions[f->n_partitions++];
 
-static void get_topics(struct fetch *f)
-{
-	struct cursor *in = &f->request->in;
-	int32_t n = kafka_get_count(in, KAFKA_TOPICS_MAX);
-
-	f->topics = xcalloc(n > 0 ? (size_t)n : 1, sizeof *f->topics);
-	while (f->n_topics < n) {
-		struct topic *t = &f->topics[f->n_topics++];
-
-		t->name = kafka_get_string(in);
-		t->n_partitions = kafka_get_count(in, KAFKA_PARTITIONS_MAX - f->n_partitions);
-		if (t->n_partitions <= 0) {
-			t->n_partitions = 0;
-			continue;
-		}
-		f->partitions = xrealloc(f->partitions,
-					 (size_t)(f->n_partitions + t->n_partitions) *
-						 sizeof *f->partitions);
-		for (int32_t i = 0; i < t->n_partitions; i++)
-			get_partition(f, t->name, &f->partitions[f->n_partitions++]);
+		p->fetch = f;
+		p->index = wanted->index;
+		p->next = (uint64_t)wanted->offset; /* a negative offset is out of range */
+		p->max_bytes = clamp_size(wanted->max_bytes, f->max_bytes);
+		p->error = error ? error :
+				   kafka_check_partition(r->env, the_topic, p->index,
+							 wanted->current_leader_epoch, &p->epoch);
 	}
 }
 
-static void skip_forgotten_topics(struct cursor *in)
+static void add_topics(struct fetch *f, struct kafka_fetch_topic_array topics)
 {
-	for (int32_t n = kafka_get_count(in, KAFKA_TOPICS_MAX); n > 0; n--) {
-		int32_t partitions;
+	size_t n = 0;
 
-		kafka_get_string(in);
-		partitions = kafka_get_count(in, KAFKA_PARTITIONS_MAX);
-		cursor_bytes(in, partitions > 0 ? 4 * (size_t)partitions : 0);
-	}
+	for (int32_t t = 0; t < topics.n; t++)
+		n += (size_t)topics.items[t].partitions.n;
+	f->partitions = xcalloc(max_u64(n, 1), sizeof *f->partitions);
+	kafka_hold(f->request, n * sizeof *f->partitions);
+	for (int32_t t = 0; t < topics.n; t++)
+		add_topic(f, &topics.items[t]);
 }
 
 /* A fetch adds all of its watchers at once, so an earlier one for this shard is the last. */
@@ -455,40 +427,29 @@ static size_t response_limit(const struct conf *conf)
 
 void kafka_fetch(struct kafka_request *r)
 {
-	struct fetch *f = xcalloc(1, sizeof *f);
-	int32_t session = 0;
-	size_t wait_ms;
+	const struct kafka_fetch_request *req = &r->req.fetch;
+	size_t wait_ms = clamp_size(req->max_wait_ms, FETCH_WAIT_MAX_MS);
+	struct fetch *f;
 
+	if (r->version < r->api->min_version)
+		kafka_warn_unsupported(r, true);
+	if (req->session_id) {
+		r->res.fetch.error_code = KAFKA_FETCH_SESSION_ID_NOT_FOUND;
+		kafka_respond(r);
+		return;
+	}
+	f = xcalloc(1, sizeof *f);
 	f->request = r;
 	f->fetcher = r->env->fetcher;
 	f->fetcher->n_fetches++;
 	list_init(&f->woken);
 	list_init(&f->pending);
 	r->arg = f;
-	r->cancel = free_fetch;
-	kafka_get_i32(&r->in); /* replica_id */
-	wait_ms = get_size(&r->in, FETCH_WAIT_MAX_MS);
-	f->min_bytes = get_size(&r->in, FETCH_BYTES_MAX);
-	f->max_bytes = get_size(&r->in, response_limit(r->env->conf));
-	f->min_bytes = min_u64(f->min_bytes, max_u64(f->max_bytes, 1));
-	kafka_get_i8(&r->in); /* isolation_level; there are no transactions */
-	if (r->version >= 7) {
-		session = kafka_get_i32(&r->in);
-		kafka_get_i32(&r->in); /* session_epoch */
-	}
-	get_topics(f);
+	r->cancel = cancel_fetch;
+	f->max_bytes = clamp_size(req->max_bytes, response_limit(r->env->conf));
+	f->min_bytes = clamp_size(req->min_bytes, max_u64(f->max_bytes, 1));
+	add_topics(f, req->topics);
 	watch_partitions(f);
-	if (r->version >= 7)
-		skip_forgotten_topics(&r->in);
-	if (r->version >= 11)
-		kafka_get_string(&r->in); /* rack_id */
-	if (session || !cursor_done(&r->in)) {
-		free_fetch(r);
-		put_response_header(r, KAFKA_FETCH_SESSION_ID_NOT_FOUND, 0);
-		if (kafka_decoded(r))
-			kafka_respond(r);
-		return;
-	}
 	mark_all_pending(f);
 	if (wait_ms && f->n_partitions)
 		kafka_set_timer(r, clock_ms(r->env->clock) + wait_ms, on_expired);

@@ -1,75 +1,59 @@
-/* The Kafka requests that describe the cluster: ApiVersions, Metadata and DescribeConfigs. */
+/* The Kafka requests that describe the cluster: ApiVersions, Metadata, DescribeConfigs and
+ * DescribeLogDirs. */
 #include "base/codec/hex.h"
+#include "consensus/fsm/fsm.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
-#include "gateway/kafka/handlers.h"
+#include "gateway/kafka/quota.h"
 
-#define API_VERSIONS_COMPACT 3 /* the version with compact arrays and tagged fields */
-#define RESOURCE_BROKER 4
+#define CLUSTER_OPERATIONS (KAFKA_MAY_DESCRIBE | KAFKA_MAY_DESCRIBE_CONFIGS)
+#define TOPIC_OPERATIONS (KAFKA_MAY_READ | KAFKA_MAY_DESCRIBE | KAFKA_MAY_DESCRIBE_CONFIGS)
 #define CONFIG_SOURCE_DEFAULT 5
 #define CONFIG_TYPE_STRING 2
-#define CONFIG_KEYS_MAX 1024
+#define COST_SEGMENT 16 /* of adding one segment to the size of a replica */
 
-/* The request has no field that the server needs. For an unknown version, the response has the
- * format of version 0, from which the client selects another one (KIP-511). */
 void kafka_api_versions(struct kafka_request *r)
 {
-	bool supported = r->version <= API_VERSIONS_COMPACT;
-	bool compact = r->version == API_VERSIONS_COMPACT;
-	struct buf *out = &r->out;
+	auto ranges = KAFKA_NEW(r, r->res.api_versions.apis, KAFKA_APIS);
 
-	kafka_put_i16(out, supported ? KAFKA_NONE : KAFKA_UNSUPPORTED_VERSION);
-	if (compact)
-		buf_varint(out, kafka_n_apis + 1);
-	else
-		kafka_put_i32(out, (int32_t)kafka_n_apis);
-	for (unsigned i = 0; i < kafka_n_apis; i++) {
-		kafka_put_i16(out, kafka_apis[i].key);
-		kafka_put_i16(out, kafka_apis[i].min_version);
-		kafka_put_i16(out, kafka_apis[i].max_version);
-		if (compact)
-			buf_varint(out, 0); /* tagged fields */
-	}
-	if (supported && r->version >= 1)
-		kafka_put_i32(out, 0); /* throttle_time_ms */
-	if (compact)
-		buf_varint(out, 0);
+	for (unsigned i = 0; i < KAFKA_APIS; i++)
+		ranges[i] = (struct kafka_api_range){ kafka_apis[i]->key,
+						      kafka_apis[i]->min_version,
+						      kafka_apis[i]->max_version };
 	kafka_respond(r);
 }
 
 /* ---- Metadata ----------------------------------------------------------------------------- */
 
-static void put_brokers(struct kafka_request *r)
+static struct kafka_broker_metadata_array list_brokers(struct kafka_request *r)
 {
-	size_t count_at = r->out.len;
-	int32_t n = 0;
+	struct kafka_broker_metadata_array list = { 0 };
 
-	kafka_put_i32(&r->out, 0);
+	list.items = kafka_alloc(r, NODE_ID_LIMIT * sizeof *list.items);
 	for (uint64_t id = 1; id < NODE_ID_LIMIT; id++) {
 		const struct kafka_broker *broker = kafka_broker(r->env, id);
 
-		if (!broker)
-			continue;
-		kafka_put_i32(&r->out, broker->id);
-		kafka_put_string(&r->out, broker->host);
-		kafka_put_i32(&r->out, broker->port);
-		if (r->version >= 1)
-			kafka_put_string(&r->out, NULL); /* rack */
-		n++;
+		if (broker)
+			list.items[list.n++] = (struct kafka_broker_metadata){
+				broker->id, kafka_text(broker->host), .port = broker->port
+			};
 	}
-	kafka_set_i32(&r->out, count_at, n);
+	return list;
 }
 
-static void put_nodes(struct buf *out, struct node_set nodes)
+static struct kafka_node_array list_nodes(struct kafka_request *r, struct node_set nodes)
 {
-	kafka_put_i32(out, (int32_t)node_set_count(nodes));
+	struct kafka_node_array list = { 0 };
+	struct kafka_node *next = KAFKA_NEW(r, list, node_set_count(nodes));
+
 	FOREACH_NODE(id, &nodes)
-		kafka_put_i32(out, id);
+		next++->id = id;
+	return list;
 }
 
 /* A node without a replica of the shard knows only its leader. Reachable replicas count as being
  * in sync. */
-static void put_partition(struct kafka_request *r, uint32_t shard)
+static struct kafka_partition_metadata describe_partition(struct kafka_request *r, uint32_t shard)
 {
 	uint64_t term, leader = kafka_shard_leader(r->env, shard, &term);
 	bool available = kafka_broker(r->env, leader) != NULL;
@@ -80,53 +64,52 @@ static void put_partition(struct kafka_request *r, uint32_t shard)
 	FOREACH_NODE(id, &replicas)
 		if (kafka_broker(r->env, id))
 			node_set_add(&online, id);
-	kafka_put_i16(&r->out, available ? KAFKA_NONE : KAFKA_LEADER_NOT_AVAILABLE);
-	kafka_put_i32(&r->out, (int32_t)shard);
-	kafka_put_i32(&r->out, available ? (int32_t)leader : -1);
-	if (r->version >= 7)
-		kafka_put_i32(&r->out, (int32_t)term);
-	put_nodes(&r->out, replicas);
-	put_nodes(&r->out, online);
-	if (r->version >= 5)
-		put_nodes(&r->out, node_set_difference(replicas, online));
+	return (struct kafka_partition_metadata){
+		.error_code = available ? KAFKA_NONE : KAFKA_LEADER_NOT_AVAILABLE,
+		.index = (int32_t)shard,
+		.leader_id = available ? (int32_t)leader : -1,
+		.leader_epoch = (int32_t)term,
+		.replicas = list_nodes(r, replicas),
+		.in_sync_replicas = list_nodes(r, online),
+		.offline_replicas = list_nodes(r, node_set_difference(replicas, online)),
+	};
 }
 
-static void put_topic(struct kafka_request *r, struct kafka_str name)
+static void describe_topic(struct kafka_request *r, struct kafka_topic_metadata *topic)
 {
-	uint32_t shards = kafka_str_is(name, KAFKA_TOPIC) ? node_shard_count(r->env->node) : 0;
-
-	kafka_put_i16(&r->out, shards ? KAFKA_NONE : KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
-	kafka_put_str(&r->out, name);
-	if (r->version >= 1)
-		kafka_put_i8(&r->out, false); /* is_internal */
-	kafka_put_i32(&r->out, (int32_t)shards);
-	for (uint32_t shard = 0; shard < shards; shard++)
-		put_partition(r, shard);
-	if (r->version >= 8)
-		kafka_put_i32(&r->out, KAFKA_OPERATIONS_OMITTED);
+	topic->name = kafka_text(KAFKA_TOPIC);
+	topic->id = kafka_topic_id(r->env);
+	KAFKA_NEW(r, topic->partitions, node_shard_count(r->env->node));
+	for (int32_t i = 0; i < topic->partitions.n; i++)
+		topic->partitions.items[i] = describe_partition(r, (uint32_t)i);
+	topic->authorized_operations = r->req.metadata.include_topic_authorized_operations ?
+					       TOPIC_OPERATIONS :
+					       KAFKA_OPERATIONS_OMITTED;
 }
 
 /* The real topic is listed once, however often the request names it. */
-static void put_topics(struct kafka_request *r)
+static struct kafka_topic_metadata_array list_topics(struct kafka_request *r)
 {
-	int32_t n = kafka_get_count(&r->in, KAFKA_TOPICS_MAX), unknown = 0;
-	bool wanted = n < 0 || (n == 0 && r->version == 0);
-	size_t count_at = r->out.len;
+	auto named = r->req.metadata.topics;
+	/* Version 0 has no null, and selects all topics with an empty array. */
+	bool wanted = named.null || (!named.n && r->version == 0);
+	struct kafka_topic_metadata_array list = { 0 };
 
-	kafka_put_i32(&r->out, 0);
-	for (; n > 0; n--) {
-		struct kafka_str name = kafka_get_string(&r->in);
+	list.items = kafka_alloc(r, (size_t)(named.n + 1) * sizeof *list.items);
+	for (int32_t i = 0; i < named.n; i++) {
+		const struct kafka_metadata_topic *topic = &named.items[i];
+		enum kafka_error error = kafka_check_topic(r->env, topic->name, topic->id);
 
-		if (kafka_str_is(name, KAFKA_TOPIC)) {
-			wanted = true;
-		} else {
-			put_topic(r, name);
-			unknown++;
-		}
+		wanted |= !error;
+		if (error)
+			list.items[list.n++] = (struct kafka_topic_metadata){
+				error, topic->name, topic->id,
+				.authorized_operations = KAFKA_OPERATIONS_OMITTED
+			};
 	}
 	if (wanted)
-		put_topic(r, (struct kafka_str){ KAFKA_TOPIC, sizeof KAFKA_TOPIC - 1 });
-	kafka_set_i32(&r->out, count_at, unknown + wanted);
+		describe_topic(r, &list.items[list.n++]);
+	return list;
 }
 
 void kafka_metadata(struct kafka_request *r)
@@ -135,23 +118,18 @@ void kafka_metadata(struct kafka_request *r)
 	char cluster[2 * sizeof config->cluster_id + 1];
 
 	hex_encode(cluster, config->cluster_id, sizeof config->cluster_id);
-	if (r->version >= 3)
-		kafka_put_i32(&r->out, 0); /* throttle_time_ms */
-	put_brokers(r);
-	if (r->version >= 2)
-		kafka_put_string(&r->out, cluster);
-	/* Admin clients send their requests to the controller. Any node can refuse them. */
-	if (r->version >= 1)
-		kafka_put_i32(&r->out, (int32_t)config->id);
-	put_topics(r);
-	if (r->version >= 4)
-		kafka_get_i8(&r->in); /* allow_auto_topic_creation */
-	if (r->version >= 8) {
-		cursor_bytes(&r->in, 2); /* include the authorized operations */
-		kafka_put_i32(&r->out, KAFKA_OPERATIONS_OMITTED);
-	}
-	if (kafka_decoded(r))
-		kafka_respond(r);
+	r->res.metadata = (struct kafka_metadata_response){
+		.brokers = list_brokers(r),
+		.cluster_id = kafka_text(cluster),
+		/* Admin clients send their requests to the controller. Any node can refuse them. */
+		.controller_id = (int32_t)config->id,
+		.topics = list_topics(r),
+		.cluster_authorized_operations =
+			r->req.metadata.include_cluster_authorized_operations ?
+				CLUSTER_OPERATIONS :
+				KAFKA_OPERATIONS_OMITTED,
+	};
+	kafka_respond(r);
 }
 
 /* ---- DescribeConfigs ---------------------------------------------------------------------- */
@@ -165,68 +143,86 @@ static const struct {
 };
 #define N_TOPIC_CONFIGS (sizeof topic_configs / sizeof *topic_configs)
 
-/* Returns the requested entries of topic_configs[], one bit each. */
-static unsigned get_config_keys(struct cursor *in)
+static struct kafka_described_config_array list_configs(struct kafka_request *r,
+							struct kafka_name_array keys)
 {
-	int32_t n = kafka_get_count(in, CONFIG_KEYS_MAX);
-	unsigned keys = n > 0 ? 0 : (1u << N_TOPIC_CONFIGS) - 1;
+	struct kafka_described_config_array list = { 0 };
 
-	for (; n > 0 && !in->bad; n--) {
-		struct kafka_str key = kafka_get_string(in);
+	list.items = kafka_alloc(r, N_TOPIC_CONFIGS * sizeof *list.items);
+	for (unsigned i = 0; i < N_TOPIC_CONFIGS; i++) {
+		bool wanted = !keys.n;
 
-		for (unsigned i = 0; i < N_TOPIC_CONFIGS; i++)
-			keys |= (unsigned)kafka_str_is(key, topic_configs[i].name) << i;
+		for (int32_t k = 0; k < keys.n; k++)
+			wanted |= kafka_str_is(keys.items[k].name, topic_configs[i].name);
+		if (wanted)
+			list.items[list.n++] =
+				(struct kafka_described_config){ kafka_text(topic_configs[i].name),
+								 kafka_text(topic_configs[i].value),
+								 .source = CONFIG_SOURCE_DEFAULT,
+								 .type = CONFIG_TYPE_STRING };
 	}
-	return keys;
-}
-
-static void put_config(struct kafka_request *r, const char *name, const char *value)
-{
-	kafka_put_string(&r->out, name);
-	kafka_put_string(&r->out, value);
-	kafka_put_i8(&r->out, true);					  /* read_only */
-	kafka_put_i8(&r->out, r->version ? CONFIG_SOURCE_DEFAULT : true); /* or is_default */
-	kafka_put_i8(&r->out, false);					  /* is_sensitive */
-	if (r->version >= 1)
-		kafka_put_i32(&r->out, 0); /* synonyms */
-	if (r->version >= 3) {
-		kafka_put_i8(&r->out, CONFIG_TYPE_STRING);
-		kafka_put_string(&r->out, NULL); /* documentation */
-	}
+	return list;
 }
 
 /* A broker has no entries, because auditors may not read a node's settings. */
-static void describe_resource(struct kafka_request *r)
-{
-	int8_t type = kafka_get_i8(&r->in);
-	struct kafka_str name = kafka_get_string(&r->in);
-	unsigned keys = get_config_keys(&r->in);
-	enum kafka_error error = type == RESOURCE_BROKER ? KAFKA_NONE : KAFKA_INVALID_REQUEST;
-
-	if (type == KAFKA_RESOURCE_TOPIC)
-		error = kafka_str_is(name, KAFKA_TOPIC) ? KAFKA_NONE :
-							  KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
-	if (error || type != KAFKA_RESOURCE_TOPIC)
-		keys = 0;
-	kafka_put_i16(&r->out, error);
-	kafka_put_string(&r->out, NULL); /* error_message */
-	kafka_put_i8(&r->out, type);
-	kafka_put_str(&r->out, name);
-	kafka_put_i32(&r->out, __builtin_popcount(keys));
-	for (unsigned i = 0; i < N_TOPIC_CONFIGS; i++)
-		if (keys >> i & 1)
-			put_config(r, topic_configs[i].name, topic_configs[i].value);
-}
-
 void kafka_describe_configs(struct kafka_request *r)
 {
-	kafka_put_i32(&r->out, 0); /* throttle_time_ms */
-	for (int32_t n = kafka_echo_count(r, KAFKA_TOPICS_MAX); n > 0; n--)
-		describe_resource(r);
-	if (r->version >= 1)
-		kafka_get_i8(&r->in); /* include_synonyms */
-	if (r->version >= 3)
-		kafka_get_i8(&r->in); /* include_documentation */
-	if (kafka_decoded(r))
-		kafka_respond(r);
+	auto resources = r->req.describe_configs.resources;
+	auto results = KAFKA_NEW(r, r->res.describe_configs.results, resources.n);
+
+	for (int32_t i = 0; i < resources.n; i++) {
+		const struct kafka_config_resource *resource = &resources.items[i];
+
+		results[i].type = resource->type;
+		results[i].name = resource->name;
+		if (resource->type == KAFKA_RESOURCE_BROKER)
+			continue;
+		if (resource->type != KAFKA_RESOURCE_TOPIC)
+			results[i].error_code = KAFKA_INVALID_REQUEST;
+		else if (!kafka_str_is(resource->name, KAFKA_TOPIC))
+			results[i].error_code = KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+		else
+			results[i].configs = list_configs(r, resource->keys);
+	}
+	kafka_respond(r);
+}
+
+/* ---- DescribeLogDirs ---------------------------------------------------------------------- */
+
+static int64_t segment_bytes(struct kafka_request *r, const struct store *store)
+{
+	struct store_segment segment;
+	uint64_t bytes = 0;
+
+	kafka_charge(r, KAFKA_COST_STEP + (size_t)COST_SEGMENT * store_segments(store));
+	for (uint32_t i = 0; i < store_segments(store); i++) {
+		store_segment_info(store, i, &segment);
+		bytes += segment.bytes;
+	}
+	return (int64_t)bytes;
+}
+
+/* Auditors learn neither the path of the data directory nor the size of its disk. */
+void kafka_describe_log_dirs(struct kafka_request *r)
+{
+	auto topics = r->req.describe_log_dirs.topics;
+	uint32_t n_shards = node_shard_count(r->env->node);
+	const bool *named = kafka_named_shards(r, topics, n_shards);
+	struct kafka_log_dir *dir = KAFKA_NEW(r, r->res.describe_log_dirs.log_dirs, 1);
+	struct kafka_partition_size_array sizes = { 0 };
+
+	sizes.items = kafka_alloc(r, n_shards * sizeof *sizes.items);
+	for (uint32_t shard = 0; shard < n_shards; shard++) {
+		struct fsm *fsm = named[shard] ? node_local_fsm(r->env->node, shard) : NULL;
+
+		if (fsm)
+			sizes.items[sizes.n++] = (struct kafka_partition_size){
+				.index = (int32_t)shard, .size = segment_bytes(r, fsm->store)
+			};
+	}
+	dir->name = kafka_text("/");
+	if (sizes.n)
+		*KAFKA_NEW(r, dir->topics, 1) = (struct kafka_topic_sizes){ kafka_text(KAFKA_TOPIC),
+									    sizes };
+	kafka_respond(r);
 }

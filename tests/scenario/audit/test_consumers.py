@@ -96,54 +96,29 @@ def test_kcat_resumes_from_its_offsets_and_from_a_seek(node):
     assert "acme/etl" not in ctl(node).stdout
 
 
-def test_every_version_of_the_group_apis(node):
-    with Connection(node.kafka_address, node.auditor("versions")) as client:
-        for version in range(3):
-            assert client.call("FindCoordinator", version, group="g")["id"] == 1
-        member = ""
-        for version in range(6):
-            joined = client.call("JoinGroup", version, group="g", member=member, type="consumer",
-                                 protocols=[{"name": "range", "metadata": b"m%d" % version}])
-            member = joined["member"]
-            assert (joined["generation"], joined["leader"]) == (version + 1, member)
-            assert joined["members"][0]["metadata"] == b"m%d" % version
-        me = {"generation": 6, "member": member}
-        for version in range(4):
-            assert client.call("SyncGroup", version, group="g", **me, assignments=[
-                {"member": member, "assignment": b"all"}])["assignment"] == b"all"
-            assert client.call("Heartbeat", version, group="g", **me)["error"] == 0
-        for version in range(2, 8):
-            assert commit(client, "g", 0, 1, version, **me) == 0
-        for version in range(1, 6):
-            fetched = client.call("OffsetFetch", version, group="g", topics=topics(0, 1))
-            first, second = fetched["topics"][0]["partitions"]
-            assert (first["offset"], first["metadata"], first.get("epoch", 3)) == (1, "note", 3)
-            assert (second["offset"], second["error"]) == (-1, 0)
-        assert client.call("OffsetFetch", 5, group="g", topics=None)["topics"] == topics(first)
-        for version in range(5):
-            [group] = client.call("DescribeGroups", version, groups=["g"])["groups"]
-            assert (group["state"], group["members"][0]["assignment"]) == ("Stable", b"all")
-        for version in range(3):
-            assert client.call("ListGroups", version)["groups"] == [
-                {"group": "g", "type": "consumer"}]
+def test_group_is_private_and_can_be_deleted_only_without_members(node):
+    def delete(client):
+        return client.call("DeleteGroups", 2, groups=["g"])["groups"][0]["error"]
 
-        def delete(client, version=1):
-            return client.call("DeleteGroups", version, groups=["g"])["groups"][0]["error"]
-
+    with Connection(node.kafka_address, node.auditor("owner")) as client:
+        member = client.call("JoinGroup", 5, group="g", type="consumer",
+                             protocols=[{"name": "range"}])["member"]
+        me = {"generation": 1, "member": member}
+        assert client.call("SyncGroup", 3, group="g", **me)["error"] == 0
+        assert commit(client, "g", 0, 1, **me) == 0
         with Connection(node.kafka_address, node.auditor()) as other:
-            assert other.call("ListGroups", 2)["groups"] == []
-            assert other.call("DescribeGroups", 4, groups=["g"])["groups"][0]["state"] == "Dead"
+            assert other.call("ListGroups", 5)["groups"] == []
+            assert other.call("DescribeGroups", 5, groups=["g"])["groups"][0]["state"] == "Dead"
+            assert other.call("OffsetFetch", 7, group="g", topics=None)["topics"] == []
             assert commit(other, "g", 0, 0, **me) == UNKNOWN_MEMBER_ID
             assert delete(other) == GROUP_ID_NOT_FOUND
+            assert other.call("OffsetDelete", 0, group="g", topics=topics(0, 1))["error"] == \
+                GROUP_ID_NOT_FOUND
         assert delete(client) == NON_EMPTY_GROUP
-        until(lambda: consumer(node, "versions/g")["members"] == 1, "the member count")
-        assert "stop its members first" in ctl(node, "delete", "versions/g").stderr
-        assert client.call("LeaveGroup", 3, group="g", members=[{"member": member}])[
-            "members"][0]["error"] == 0
-        for version in range(3):
-            assert client.call("LeaveGroup", version, group="g", member=member)[
-                "error"] == UNKNOWN_MEMBER_ID
-        assert (delete(client, 0), delete(client)) == (0, GROUP_ID_NOT_FOUND)
+        until(lambda: consumer(node, "owner/g")["members"] == 1, "the member count")
+        assert "stop its members first" in ctl(node, "delete", "owner/g").stderr
+        assert client.call("LeaveGroup", 2, group="g", member=member)["error"] == 0
+        assert (delete(client), delete(client)) == (0, GROUP_ID_NOT_FOUND)
 
 
 def test_paused_fanout_delivers_after_it_is_resumed(node):

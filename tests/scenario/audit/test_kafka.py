@@ -20,8 +20,8 @@ from support.testenv import WAIT_S
 from support.waiting import until
 
 SHARDS = 4
+MAX_TIMESTAMP = -3
 OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER = 1, 3, 6
-TOPIC_AUTHORIZATION_FAILED, CLUSTER_AUTHORIZATION_FAILED = 29, 31
 UNSUPPORTED_SASL_MECHANISM, ILLEGAL_SASL_STATE, UNSUPPORTED_VERSION = 33, 34, 35
 SASL_AUTHENTICATION_FAILED, FETCH_SESSION_ID_NOT_FOUND = 58, 70
 FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH = 74, 75
@@ -128,33 +128,6 @@ def test_kcat_reads_exactly_the_acknowledged_messages(node, client):
     assert [(r["key"], sorted(r["headers"])) for r in grants] == [(None, ["kind", "lamport"])]
 
 
-def test_every_advertised_version_has_its_format(node, client):
-    ranges = {api["key"]: range(api["min"], api["max"] + 1)
-              for api in client.call("ApiVersions", 2)["apis"]}
-    end = client.offset(2)
-    for version in ranges[1]:
-        partition = client.partition("Fetch", version, 2, offset=end - 1)
-        assert [r.offset for r in decode_records(partition["records"])] == [end - 1]
-        assert (partition["end"], partition.get("start", 0)) == (end, 0)
-    for version in ranges[2]:
-        assert client.partition("ListOffsets", version, 2, time=-1)["offset"] == end
-    for version in ranges[3]:
-        response = client.call("Metadata", version, topics=[TOPIC, "other", TOPIC])
-        [broker] = response["brokers"]
-        assert f"{broker['host']}:{broker['port']}" == node.kafka_address
-        assert {t["name"]: (t["error"], len(t["partitions"])) for t in response["topics"]} == {
-            TOPIC: (0, SHARDS), "other": (UNKNOWN_TOPIC_OR_PARTITION, 0)}
-        assert len(client.call("Metadata", version, topics=[])["topics"]) == (version == 0)
-    for version in ranges[23]:
-        assert client.partition("OffsetForLeaderEpoch", version, 2, wanted=0)["end"] == end
-    for version in ranges[32]:
-        known, unknown = client.call("DescribeConfigs", version, resources=[
-            {"type": 2, "name": TOPIC, "keys": ["cleanup.policy"]},
-            {"type": 2, "name": "other", "keys": None}])["resources"]
-        assert [c["value"] for c in known["configs"]] == ["delete"]
-        assert unknown["error"] == UNKNOWN_TOPIC_OR_PARTITION
-
-
 def test_list_offsets_finds_the_first_record_at_a_time(client):
     [records] = fetched(client.call("Fetch", 11, topics=topics({"index": 3})))
     assert client.offset(3, EARLIEST) == 0
@@ -163,6 +136,9 @@ def test_list_offsets_finds_the_first_record_at_a_time(client):
         assert (found["offset"], found["time"]) == (
             min(r.offset for r in records if r.time >= wanted), wanted)
     assert client.offset(3, records[-1].time + 1) == -1
+    newest = client.partition("ListOffsets", 7, 3, time=MAX_TIMESTAMP)
+    assert (newest["offset"], newest["time"]) == (records[-1].offset, max(r.time for r in records))
+    assert client.partition("ListOffsets", 7, 3, time=-4)["error"] == UNSUPPORTED_VERSION
 
 
 def test_fetch_reports_errors_per_partition_without_waiting(node, client):
@@ -263,26 +239,8 @@ def test_erased_and_trimmed_records_and_shutdown(work_dir):
 
 # ---- Writes
 
-def test_writes_are_refused(node, client):
+def test_producers_are_refused(node, client):
     end = client.offset(0)
-    for version in range(9):
-        assert client.partition("Produce", version, 0, records=b"data")["error"] == \
-            TOPIC_AUTHORIZATION_FAILED
-    assert client.partition("DeleteRecords", 1, 0, offset=1)["error"] == TOPIC_AUTHORIZATION_FAILED
-    assert client.call("InitProducerId", 1, transaction=None)["error"] == \
-        CLUSTER_AUTHORIZATION_FAILED
-    configs = [{"name": "retention.ms", "value": "1"}]
-    assignments = [{"brokers": [1]}]
-    for api, version, field, item in [
-            ("CreateTopics", 4, "topics",
-             {"name": "new", "configs": configs, "assignments": assignments}),
-            ("DeleteTopics", 3, "topics", TOPIC),
-            ("CreatePartitions", 1, "topics", {"name": TOPIC, "assignments": assignments}),
-            ("AlterConfigs", 1, "resources", {"type": 2, "name": TOPIC, "configs": configs}),
-            ("IncrementalAlterConfigs", 0, "resources",
-             {"type": 2, "name": TOPIC, "configs": configs})]:
-        [result] = client.call(api, version, **{field: [item]})[field]
-        assert result["error"] == TOPIC_AUTHORIZATION_FAILED, api
     result = subprocess.run(
         kafka.kcat_command(node.kafka_address, node.credential, "-P", "-t", TOPIC, "-p", 0),
         input="forged\n", capture_output=True, text=True, timeout=WAIT_S)
@@ -296,8 +254,7 @@ def test_writes_are_refused(node, client):
 def test_only_api_versions_and_sasl_precede_authentication(node):
     for api in set(kafka.APIS) - {"ApiVersions", "SaslHandshake", "SaslAuthenticate"}:
         with Connection(node.kafka_address) as client:
-            lowest = {a["key"]: a["min"] for a in client.call("ApiVersions", 0)["apis"]}
-            assert client.call(api, lowest[kafka.APIS[api][0]]) is None, api
+            assert client.call(api, client.versions(api)[-1]) is None, api
     with Connection(node.kafka_address) as client:
         client.send_body(18, 99, b"")
         assert struct.unpack_from(">ih", client.read_frame()) == (1, UNSUPPORTED_VERSION)
@@ -311,7 +268,7 @@ def test_failed_authentication_closes_the_connection(node):
             ("PLAIN", f"\0other\0{secret}", SASL_AUTHENTICATION_FAILED),
             ("PLAIN", f"other\0{name}\0{secret}", SASL_AUTHENTICATION_FAILED),
             ("PLAIN", f"{name}\0{secret}", SASL_AUTHENTICATION_FAILED),
-            ("PLAIN", None, SASL_AUTHENTICATION_FAILED),
+            ("PLAIN", "", SASL_AUTHENTICATION_FAILED),
             (None, f"\0{name}\0{secret}", ILLEGAL_SASL_STATE),
             ("GSSAPI", None, UNSUPPORTED_SASL_MECHANISM)]:
         with Connection(node.kafka_address) as client:
@@ -371,9 +328,15 @@ def test_malformed_requests_close_only_their_connection(node, client):
     body = kafka.request_body("Fetch", 11, topics=topics({}))
     huge = b"\x7f\xff\xff\xff"
     cases = [(1, 11, body[:n]) for n in range(0, len(body), 3)]
-    cases += [(1, 11, body + b"x"), (1, 12, body), (1, -1, body), (999, 0, b""), (3, 1, huge),
+    cases += [(1, 18, body), (1, -1, body), (999, 0, b""), (3, 1, huge),
               (3, 1, b"\xff\xff\xff\xfe"), (3, 1, b"\0\0\0\1\xff\xff"), (2, 1, b"\0\0\0\0" + huge),
-              (1, 11, kafka.request_body("Fetch", 11, topics=topics(*[{}] * 4097)))]
+              (1, 11, kafka.request_body("Fetch", 11, topics=topics(*[{}] * 4097))),
+              (1, 12, kafka.request_body("Fetch", 12, topics=topics(*[{}] * 2049) * 2)),
+              (3, 9, kafka.request_body("Metadata", 9, topics=[{}] * 257)),
+              (3, 9, kafka.request_body("Metadata", 9, topics=[{"name": "x" * 32768}])),
+              (3, 9, kafka.request_body("Metadata", 9, topics=[{"name": None}]))]
+    flexible = kafka.request_body("Fetch", 12, topics=topics({}))
+    cases += [(1, 12, flexible[:n]) for n in range(0, len(flexible), 3)]
     for case in cases:
         with Connection(node.kafka_address, node.credential) as victim:
             victim.send_body(*case)

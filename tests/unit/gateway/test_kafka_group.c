@@ -1,6 +1,7 @@
 /* Tests the Kafka group coordinator in simulated time: rebalances, timeouts, static members,
  * operators' actions, failures and the request rate. Clients connect to node 1 of three, which
  * leads both shards. */
+#include "base/codec/big_endian.h"
 #include "base/server/conf.h"
 #include "consensus/client/rpc.h"
 #include "consensus/placement/membership_change.h"
@@ -24,7 +25,9 @@
 struct client {
 	struct kafka_session *session;
 	struct buf response;
-	struct cursor in; /* the body of that response */
+	const struct kafka_api *api; /* of the latest request, which has its last version */
+	union kafka_any_response res;
+	struct kafka_pool pool;
 	const char *instance_id, *protocol;
 	size_t metadata_len;
 	/* From the latest JoinGroup response: */
@@ -37,7 +40,6 @@ static struct client clients[CLIENTS], *const a = clients, *const b = clients + 
 static struct auditor_gate *gate;
 static struct kafka_server *server;
 static struct consumer_id group; /* its home is shard 0 */
-static struct buf request;
 
 /* ---- Cluster -------------------------------------------------------------------------------- */
 
@@ -115,39 +117,32 @@ static int operate(enum consumer_action op)
 
 /* ---- Requests ------------------------------------------------------------------------------- */
 
-static void begin_request(enum kafka_api_key key, int version)
+static void send_request(struct client *client, const struct kafka_api *api, const void *request)
 {
-	buf_clear(&request);
-	kafka_put_i32(&request, 0); /* the length */
-	kafka_put_i16(&request, key);
-	kafka_put_i16(&request, version);
-	kafka_put_i32(&request, 0);
-	kafka_put_string(&request, "test");
-}
+	struct buf *in = kafka_session_input(client->session);
 
-static void begin_member_request(const struct client *client, enum kafka_api_key key, int version)
-{
-	begin_request(key, version);
-	kafka_put_string(&request, group.name);
-	kafka_put_i32(&request, client->generation);
-	kafka_put_string(&request, client->id);
-	kafka_put_string(&request, client->instance_id);
-}
-
-static void send_request(struct client *client)
-{
-	kafka_set_i32(&request, 0, (int32_t)request.len - 4);
-	buf_put(kafka_session_input(client->session), request.data, request.len);
+	client->api = api;
+	buf_extend(in, 4);
+	kafka_encode_header(in, &(struct kafka_header){ api->key, .version = api->max_version });
+	kafka_encode(in, api, api->max_version, KAFKA_REQUEST, request);
+	put_be32(in->data, (uint32_t)in->len - 4);
 	kafka_session_run(client->session);
 }
+
+#define SEND(client, api, ...) \
+	send_request(client, &kafka_##api##_api, &(struct kafka_##api##_request){ __VA_ARGS__ })
+#define CALL(client, api, ...) (SEND(client, api, __VA_ARGS__), &receive(client)->api)
+#define MEMBER(client)                                                             \
+	.group_id = kafka_text(group.name), .generation_id = (client)->generation, \
+	.member_id = kafka_text((client)->id), .instance_id = kafka_text((client)->instance_id)
 
 static bool is_waiting(const struct client *client)
 {
 	return kafka_session_state(client->session) == KAFKA_SESSION_WAIT;
 }
 
-/* Waits for the response, and skips its length, correlation ID and first four bytes. */
-static struct cursor *receive(struct client *client)
+/* Waits for the response. */
+static const union kafka_any_response *receive(struct client *client)
 {
 	uint64_t end = cluster->sim.now_us + 120 * S;
 	struct cursor out;
@@ -159,45 +154,32 @@ static struct cursor *receive(struct client *client)
 	buf_clear(&client->response);
 	buf_put(&client->response, out.p, cursor_left(&out));
 	kafka_session_sent(client->session, cursor_left(&out));
-	client->in = cursor_of(client->response.data + 12, client->response.len - 12);
-	return &client->in;
-}
-
-static struct cursor *call(struct client *client)
-{
-	send_request(client);
-	return receive(client);
+	memset(&client->res, 0, sizeof client->res);
+	assert_true(kafka_decode(cursor_of(client->response.data + 8, client->response.len - 8),
+				 client->api, client->api->max_version, KAFKA_RESPONSE,
+				 &client->res, &client->pool));
+	return &client->res;
 }
 
 static void send_join(struct client *client)
 {
-	begin_request(KAFKA_JOIN_GROUP, 5);
-	kafka_put_string(&request, group.name);
-	kafka_put_i32(&request, SESSION_MS);
-	kafka_put_i32(&request, REBALANCE_MS);
-	kafka_put_string(&request, client->id);
-	kafka_put_string(&request, client->instance_id);
-	kafka_put_string(&request, "consumer");
-	kafka_put_i32(&request, 1);
-	kafka_put_string(&request, client->protocol);
-	kafka_put_i32(&request, (int32_t)client->metadata_len);
-	memset(buf_extend(&request, client->metadata_len), 0, client->metadata_len);
-	send_request(client);
+	static char zeros[KAFKA_REQUEST_MAX];
+	struct kafka_join_protocol protocol = { kafka_text(client->protocol),
+						{ zeros, client->metadata_len } };
+
+	SEND(client, join_group, kafka_text(group.name), SESSION_MS, REBALANCE_MS,
+	     kafka_text(client->id), kafka_text(client->instance_id), kafka_text("consumer"),
+	     .protocols = { &protocol, .n = 1 });
 }
 
 static int joined(struct client *client)
 {
-	struct cursor *in = receive(client);
-	int error = kafka_get_i16(in);
-	struct kafka_str id;
+	const struct kafka_join_group_response *res = &receive(client)->join_group;
 
-	client->generation = kafka_get_i32(in);
-	kafka_get_string(in);
-	kafka_get_string(in);
-	id = kafka_get_string(in);
-	snprintf(client->id, sizeof client->id, "%.*s", (int)id.len, id.p);
-	client->members = kafka_get_i32(in);
-	return error;
+	client->generation = res->generation_id;
+	snprintf(client->id, sizeof client->id, "%.*s", (int)res->member_id.len, res->member_id.p);
+	client->members = res->members.n;
+	return res->error_code;
 }
 
 static int join(struct client *client)
@@ -209,61 +191,48 @@ static int join(struct client *client)
 /* The assignment of each client is its member ID. */
 static void send_sync(struct client *client)
 {
-	begin_member_request(client, KAFKA_SYNC_GROUP, 3);
-	kafka_put_i32(&request, client->members ? CLIENTS : 0);
-	for (unsigned i = 0; client->members && i < CLIENTS; i++) {
-		kafka_put_string(&request, clients[i].id);
-		kafka_put_bytes(&request, clients[i].id, strlen(clients[i].id));
-	}
-	send_request(client);
+	struct kafka_assignment all[CLIENTS];
+
+	for (unsigned i = 0; i < CLIENTS; i++)
+		all[i].member_id = all[i].assignment = kafka_text(clients[i].id);
+	SEND(client, sync_group, MEMBER(client),
+	     .assignments = { all, .n = client->members ? CLIENTS : 0 });
 }
 
 static struct kafka_str sync_group(struct client *client)
 {
 	send_sync(client);
-	assert_int_equal(kafka_get_i16(receive(client)), KAFKA_NONE);
-	return kafka_get_bytes(&client->in);
+	assert_int_equal(receive(client)->sync_group.error_code, KAFKA_NONE);
+	return client->res.sync_group.assignment;
 }
 
 static int heartbeat(struct client *client)
 {
-	begin_member_request(client, KAFKA_HEARTBEAT, 3);
-	return kafka_get_i16(call(client));
+	return CALL(client, heartbeat, MEMBER(client))->error_code;
 }
 
 /* Commits an offset of partition 0. */
 static int commit(struct client *client, int64_t offset)
 {
-	begin_member_request(client, KAFKA_OFFSET_COMMIT, 7);
-	kafka_put_i32(&request, 1);
-	kafka_put_string(&request, KAFKA_TOPIC);
-	kafka_put_i32(&request, 1);
-	kafka_put_i32(&request, 0);
-	kafka_put_i64(&request, offset);
-	kafka_put_i32(&request, -1);
-	kafka_put_string(&request, NULL);
-	cursor_bytes(call(client), 4 + 2 + strlen(KAFKA_TOPIC) + 4 + 4);
-	return kafka_get_i16(&client->in);
+	struct kafka_commit_partition partition = { .offset = offset, .leader_epoch = -1 };
+	struct kafka_commit_topic topic = { kafka_text(KAFKA_TOPIC), { &partition, .n = 1 } };
+	auto res = CALL(client, offset_commit, MEMBER(client), .topics = { &topic, .n = 1 });
+
+	return res->topics.items->partitions.items->error_code;
 }
 
 /* Returns the committed offset, -1 if there is none, or -1 minus an error. */
 static int64_t fetch(struct client *client, int32_t partition)
 {
-	int64_t offset;
-	int error;
+	struct kafka_index index = { partition };
+	struct kafka_topic_indexes topic = { kafka_text(KAFKA_TOPIC), { &index, .n = 1 } };
+	struct kafka_group_partitions wanted = { kafka_text(group.name),
+						 .topics = { &topic, .n = 1 } };
+	auto res = CALL(client, offset_fetch, .groups = { &wanted, .n = 1 })->groups.items;
+	const struct kafka_partition_offset *found = res->topics.items->partitions.items;
 
-	begin_request(KAFKA_OFFSET_FETCH, 3);
-	kafka_put_string(&request, group.name);
-	kafka_put_i32(&request, 1);
-	kafka_put_string(&request, KAFKA_TOPIC);
-	kafka_put_i32(&request, 1);
-	kafka_put_i32(&request, partition);
-	cursor_bytes(call(client), 4 + 2 + strlen(KAFKA_TOPIC) + 4 + 4);
-	offset = kafka_get_i64(&client->in);
-	kafka_get_string(&client->in);
-	error = kafka_get_i16(&client->in);
-	assert_int_equal(kafka_get_i16(&client->in), error);
-	return error ? -1 - error : offset;
+	assert_int_equal(res->error_code, found->error_code);
+	return found->error_code ? -1 - found->error_code : found->offset;
 }
 
 /* Makes a and b a stable group, in which a is the leader. */
@@ -277,7 +246,7 @@ static void form_group(void)
 	send_sync(b);
 	assert_true(is_waiting(b));
 	sync_group(a);
-	assert_int_equal(kafka_get_i16(receive(b)), KAFKA_NONE);
+	assert_int_equal(receive(b)->sync_group.error_code, KAFKA_NONE);
 }
 
 static void ignore_wake(void *arg)
@@ -288,12 +257,10 @@ static void ignore_wake(void *arg)
 static void connect_client(struct client *client)
 {
 	client->session = kafka_session_new(server, "::1", ignore_wake, NULL);
-	begin_request(KAFKA_SASL_HANDSHAKE, 1);
-	kafka_put_string(&request, "PLAIN");
-	call(client);
-	begin_request(KAFKA_SASL_AUTHENTICATE, 1);
-	kafka_put_bytes(&request, "\0a\0s", 4);
-	call(client);
+	SEND(client, sasl_handshake, kafka_text("PLAIN"));
+	receive(client);
+	SEND(client, sasl_authenticate, { "\0a\0s", 4 });
+	receive(client);
 }
 
 static int setup(void **state)
@@ -337,11 +304,11 @@ static int stop(void **state)
 		if (clients[i].session)
 			kafka_session_free(clients[i].session);
 		buf_release(&clients[i].response);
+		kafka_pool_release(&clients[i].pool);
 	}
 	kafka_server_free(server);
 	auditor_gate_free(gate);
 	gate = NULL;
-	buf_release(&request);
 	assert_int_equal(router_of(1)->n_open, 0);
 	return teardown(state);
 }
@@ -396,12 +363,13 @@ static void test_silent_member_is_removed_after_its_session_timeout(void **state
 
 static void test_leaving_member_causes_a_rebalance_at_once(void **state)
 {
+	struct kafka_leaving_member member;
+
 	(void)state;
 	form_group();
-	begin_request(KAFKA_LEAVE_GROUP, 1);
-	kafka_put_string(&request, group.name);
-	kafka_put_string(&request, a->id);
-	assert_int_equal(kafka_get_i16(call(a)), KAFKA_NONE);
+	member = (struct kafka_leaving_member){ .member_id = kafka_text(a->id) };
+	SEND(a, leave_group, kafka_text(group.name), { &member, .n = 1 });
+	assert_int_equal(receive(a)->leave_group.members.items->error_code, KAFKA_NONE);
 	assert_int_equal(heartbeat(b), KAFKA_REBALANCE_IN_PROGRESS);
 	assert_true(!join(b) && b->members == 1);
 }
@@ -428,7 +396,7 @@ static void test_member_that_does_not_rejoin_or_sync_is_removed(void **state)
 	assert_true(!joined(a) && !joined(c) && a->members == 2);
 	send_sync(c);
 	expect_removal(a);
-	assert_int_equal(kafka_get_i16(receive(c)), KAFKA_REBALANCE_IN_PROGRESS);
+	assert_int_equal(receive(c)->sync_group.error_code, KAFKA_REBALANCE_IN_PROGRESS);
 	assert_true(!join(c) && c->members == 1);
 }
 
@@ -574,12 +542,12 @@ static void expect_paced(uint64_t start_us, uint64_t cost)
 	assert_true(cluster->sim.now_us - start_us >= cost * S / KAFKA_REQUEST_RATE - S);
 }
 
-/* Sends the request from c. Heartbeats of the same auditor must not wait for it. */
+/* Waits for the response to c. Heartbeats of the same auditor must not wait for it. */
 static void expect_paced_in_steps(uint64_t cost)
 {
 	uint64_t start_us = cluster->sim.now_us;
 
-	for (send_request(c); is_waiting(c); run_for_ms(50)) {
+	for (; is_waiting(c); run_for_ms(50)) {
 		uint64_t sent_us = cluster->sim.now_us;
 
 		assert_int_equal(heartbeat(a), KAFKA_NONE);
@@ -589,28 +557,31 @@ static void expect_paced_in_steps(uint64_t cost)
 	receive(c);
 }
 
-static void test_time_searches_and_deletions_are_paced_one_by_one(void **state)
+static void test_time_searches_deletions_and_groups_are_paced_one_by_one(void **state)
 {
-	const uint16_t searches = 1024; /* more would outlast the session of member b */
+	enum { SEARCHES = 512 }; /* after more, the balancer would move a leader */
+	static struct kafka_list_partition searches[SEARCHES];
+	struct kafka_list_topic topic = { kafka_text(KAFKA_TOPIC), { searches, .n = SEARCHES } };
+	struct kafka_topic_indexes absent = { topic.name, { &(struct kafka_index){ 2 }, .n = 1 } };
+	struct kafka_group_partitions groups[KAFKA_TOPICS_MAX];
+	struct kafka_name names[KAFKA_TOPICS_MAX];
 
 	(void)state;
 	move_leader(1, 1);
 	form_group();
-	begin_request(KAFKA_LIST_OFFSETS, 1);
-	kafka_put_i32(&request, -1);
-	kafka_put_i32(&request, 1);
-	kafka_put_string(&request, KAFKA_TOPIC);
-	kafka_put_i32(&request, searches);
-	for (unsigned i = 0; i < searches; i++) {
-		kafka_put_i32(&request, 0);
-		kafka_put_i64(&request, 1);
+	for (unsigned i = 0; i < SEARCHES; i++)
+		searches[i] = (struct kafka_list_partition){ 0, -1, .timestamp = 1 };
+	for (unsigned i = 0; i < KAFKA_TOPICS_MAX; i++) {
+		names[i].name = kafka_text("unknown");
+		groups[i] = (struct kafka_group_partitions){ names[i].name,
+							     .topics = { &absent, .n = 1 } };
 	}
-	expect_paced_in_steps((uint64_t)searches * KAFKA_COST_TIME_SEARCH);
-	begin_request(KAFKA_DELETE_GROUPS, 1);
-	kafka_put_i32(&request, KAFKA_TOPICS_MAX);
-	for (unsigned i = 0; i < KAFKA_TOPICS_MAX; i++)
-		kafka_put_string(&request, "unknown");
+	SEND(c, list_offsets, .topics = { &topic, .n = 1 });
+	expect_paced_in_steps((uint64_t)SEARCHES * KAFKA_COST_TIME_SEARCH);
 	/* The searches have used up the burst. */
+	SEND(c, offset_fetch, .groups = { groups, .n = KAFKA_TOPICS_MAX });
+	expect_paced_in_steps(KAFKA_REQUEST_RATE + KAFKA_TOPICS_MAX * KAFKA_COST_WRITE);
+	SEND(c, delete_groups, { names, .n = KAFKA_TOPICS_MAX });
 	expect_paced_in_steps(KAFKA_REQUEST_RATE + KAFKA_TOPICS_MAX * 2 * KAFKA_COST_WRITE);
 }
 
@@ -654,7 +625,7 @@ int main(void)
 		T(unreachable_shard_is_an_error_and_not_a_missing_offset),
 		T(partition_that_is_being_added_is_not_reported_as_uncommitted),
 		T(offsets_of_an_active_group_are_renewed),
-		T(time_searches_and_deletions_are_paced_one_by_one),
+		T(time_searches_deletions_and_groups_are_paced_one_by_one),
 		T(joins_and_commits_are_paced_even_if_the_client_reconnects),
 	};
 
