@@ -1,4 +1,5 @@
-"""A member of a consumer group, for test_kafka.py. node/kafka-consumer.mjs is its counterpart.
+"""A member of a consumer group, for test_kafka.py. Its counterparts are sarama/main.go,
+node/kafka-consumer.mjs and node/platformatic-consumer.mjs.
 
 Usage: kafka_consumer.py librdkafka|librdkafka-cooperative|kafka-python BROKERS NAME SECRET
 
@@ -75,6 +76,8 @@ def run_kafka_python():
     from kafka import ConsumerRebalanceListener, KafkaConsumer, OffsetAndMetadata, TopicPartition
     from kafka.errors import CommitFailedError
 
+    epoch = [-1] if "leader_epoch" in OffsetAndMetadata._fields else []     # since release 2.1
+
     class Listener(ConsumerRebalanceListener):
         on_partitions_assigned = staticmethod(on_assign)
         on_partitions_revoked = staticmethod(on_revoke)
@@ -84,6 +87,15 @@ def run_kafka_python():
         sasl_mechanism="PLAIN", sasl_plain_username=name, sasl_plain_password=secret,
         auto_offset_reset="earliest", enable_auto_commit=False, session_timeout_ms=SESSION_MS,
         heartbeat_interval_ms=HEARTBEAT_MS)
+    poll = consumer._client.poll
+
+    # Otherwise the heartbeat thread of release 2.3 can read the SASL response for which the main
+    # thread waits.
+    def poll_exclusively(*args, **options):
+        with consumer._client._lock:
+            return poll(*args, **options)
+
+    consumer._client.poll = poll_exclusively
     consumer.subscribe([TOPIC], listener=Listener())
     while not stopping.is_set():
         for records in consumer.poll(100).values():
@@ -91,7 +103,7 @@ def run_kafka_python():
                 on_record(record.partition, record.offset)
         try:
             if uncommitted:
-                consumer.commit({TopicPartition(TOPIC, p): OffsetAndMetadata(offset, "")
+                consumer.commit({TopicPartition(TOPIC, p): OffsetAndMetadata(offset, "", *epoch)
                                  for p, offset in uncommitted.items()})
             for partition in list(uncommitted):
                 on_commit(partition)

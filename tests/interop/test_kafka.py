@@ -1,24 +1,30 @@
-"""Consumer groups of librdkafka, KafkaJS and kafka-python read a three-node cluster through
-rebalances, leader kills, a full restart, a pause and a seek, while messages are being sent."""
+"""Consumer groups of third-party Kafka clients read a three-node cluster through rebalances, leader
+kills, a full restart, a pause and a seek, while messages are being sent. The clients' admin calls
+succeed, or fail with the error that a Kafka broker would return."""
 
 import asyncio
 import contextlib
 import itertools
 import json
 import os
+import shutil
 import subprocess
 import sys
 import threading
 from collections import defaultdict
+from pathlib import Path
 
 import pytest
 
 from javascript import HERE
 from support.api.device import new_accounts
 from support.api.kafka import Connection
+from support.conda import conda_program
 from support.server import Cluster
 from support.waiting import until, until_async
 
+GOPATH = Path("/usr/share/gocode")
+CONDA_PACKAGES = {"kafka-python": "kafka-python>=2.3", "librdkafka": "python-confluent-kafka>=2.14"}
 SHARDS = 6
 SETTLE_S = 90   # clients back off for a long time while all nodes are down
 UNLIMITED = ["sends.burst=0", "sends.non_contact_burst=0", "quota.write_rate=0"]
@@ -140,12 +146,44 @@ def coordinator(cluster, credential):
     return until(ask, "a coordinator")
 
 
-@pytest.fixture(params=["librdkafka", "librdkafka-cooperative", "kafkajs", "kafka-python"])
-def consumer_program(request):
+def python_with(client):
+    """Returns the interpreter for a name such as librdkafka (Debian's) or librdkafka@conda."""
+    name, _, source = client.partition("@")
+    return conda_program(CONDA_PACKAGES[name], "python") if source else sys.executable
+
+
+def build_sarama_consumer(directory):
+    if not shutil.which("go") or not (GOPATH / "src/github.com/Shopify/sarama").exists():
+        pytest.skip("needs golang-go and golang-github-shopify-sarama-dev")
+    subprocess.run(["go", "build", "-o", directory / "consumer", HERE / "sarama/main.go"],
+                   env=os.environ | {"GO111MODULE": "off", "GOPATH": str(GOPATH)}, check=True)
+    return directory / "consumer"
+
+
+@pytest.fixture(params=["librdkafka", "librdkafka-cooperative", "librdkafka@conda", "kafka-python",
+                        "kafka-python@conda", "kafkajs", "@platformatic/kafka",
+                        "platformatic-kafka-1", "sarama"])
+def consumer_program(request, tmp_path):
     """The command and the working directory of a consumer."""
-    if request.param == "kafkajs":
+    client = request.param
+    if client == "sarama":
+        return [build_sarama_consumer(tmp_path)], HERE
+    if client == "kafkajs":
         return ["node", "kafka-consumer.mjs"], request.getfixturevalue("node_dir")
-    return [sys.executable, "kafka_consumer.py", request.param], HERE
+    if "platformatic" in client:
+        return ["node", "platformatic-consumer.mjs", client], request.getfixturevalue("node_dir")
+    return [python_with(client), "kafka_consumer.py", client.partition("@")[0]], HERE
+
+
+@pytest.mark.parametrize("client", ["librdkafka", "librdkafka@conda", "kafka-python",
+                                    "kafka-python@conda"])
+def test_admin_calls(client):
+    python = python_with(client)
+    with Cluster(shards=SHARDS, kafka=True) as cluster:
+        cluster.wait_balanced()
+        subprocess.run([python, HERE / "kafka_admin.py", client.partition("@")[0],
+                        cluster.kafka_brokers, *cluster.any().auditor("reader")],
+                       check=True, timeout=SETTLE_S)
 
 
 def test_group_skips_no_record_and_loses_no_offset(consumer_program):
