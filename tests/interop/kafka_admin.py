@@ -128,8 +128,9 @@ def run_librdkafka():
     assert result(admin.describe_acls(types.AclBindingFilter(*acl))) == []     # drops the error
     assert error(admin.create_acls([types.AclBinding(*acl)])) == CLUSTER_REFUSED
     assert error(admin.delete_acls([types.AclBindingFilter(*acl)])) == CLUSTER_REFUSED
-    assert error(admin.describe_user_scram_credentials()) == CLUSTER_REFUSED
-    # alter_user_scram_credentials() is left out, because the binding 2.14 aborts inside that call.
+    assert admin.describe_user_scram_credentials().result() == {}
+    assert error(admin.alter_user_scram_credentials([types.UserScramCredentialDeletion(
+        "a", types.ScramMechanism.SCRAM_SHA_256)])) == CLUSTER_REFUSED
 
     consumer = kafka.Consumer({**settings, "group.id": GROUP, "group.protocol": "consumer"})
     consumer.subscribe([TOPIC])

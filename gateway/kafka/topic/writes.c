@@ -109,11 +109,12 @@ void kafka_delete_acls(struct kafka_request *r)
 	REFUSE_EACH(r, r->res.delete_acls.results, r->req.delete_acls.filters, CLUSTER_REFUSED);
 }
 
+/* An error for the whole request would crash librdkafka 2.14. */
 void kafka_describe_scram_credentials(struct kafka_request *r)
 {
-	r->res.describe_scram_credentials.error_code = KAFKA_CLUSTER_AUTHORIZATION_FAILED;
-	r->res.describe_scram_credentials.error_message = kafka_text("Quipu has no SCRAM users");
-	kafka_respond(r);
+	REFUSE_EACH(r, r->res.describe_scram_credentials.results,
+		    r->req.describe_scram_credentials.users, item->name, KAFKA_RESOURCE_NOT_FOUND,
+		    .error_message = kafka_text("Quipu has no SCRAM users"));
 }
 
 void kafka_alter_scram_credentials(struct kafka_request *r)

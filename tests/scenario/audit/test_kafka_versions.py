@@ -19,7 +19,7 @@ UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID = 3, 100
 INCONSISTENT_GROUP_PROTOCOL, INVALID_GROUP_ID, UNKNOWN_MEMBER_ID = 23, 24, 25
 TOPIC_AUTHORIZATION_FAILED, CLUSTER_AUTHORIZATION_FAILED, UNSUPPORTED_VERSION = 29, 31, 35
 POLICY_VIOLATION, SECURITY_DISABLED, GROUP_ID_NOT_FOUND = 44, 54, 69
-GROUP_SUBSCRIBED_TO_TOPIC = 86
+GROUP_SUBSCRIBED_TO_TOPIC, RESOURCE_NOT_FOUND = 86, 91
 READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, OMITTED = 1 << 3, 1 << 6, 1 << 8, 1 << 10, -1 << 31
 
 # The schemas in which kafka-python 2.0 contradicts Kafka's message definitions.
@@ -298,7 +298,7 @@ REFUSED = {
     "DescribeAcls": ({SECURITY_DISABLED}, ACLS[0]),
     "CreateAcls": (CLUSTER_REFUSED, {"acls": ACLS}),
     "DeleteAcls": (CLUSTER_REFUSED, {"acls": ACLS}),
-    "DescribeUserScramCredentials": (CLUSTER_REFUSED, {"users": None}),
+    "DescribeUserScramCredentials": ({0, RESOURCE_NOT_FOUND}, {"users": [{"name": "a"}]}),
     "AlterUserScramCredentials": (CLUSTER_REFUSED, {
         "deletions": [{"name": "a"}], "upsertions": [{"name": "b", "salt": b"salt"}]}),
     "ConsumerGroupHeartbeat": ({UNSUPPORTED_VERSION}, {"group": "g", "names": [TOPIC]}),

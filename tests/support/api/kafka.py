@@ -144,7 +144,8 @@ APIS = {
         47, NEVER, "group:str topics:[name:str partitions:[i32]]",
         "error:i16 throttle:i32 topics:[name:str partitions:[index:i32 error:i16]]"),
     "DescribeUserScramCredentials": (
-        50, 0, "users:[name:str]", "throttle:i32 error:i16 message:str users:[name:str]"),
+        50, 0, "users:[name:str]",
+        "throttle:i32 error:i16 message:str users:[name:str error:i16 message:str keys:[i8]]"),
     "AlterUserScramCredentials": (
         51, 0, "deletions:[name:str mechanism:i8] "
                "upsertions:[name:str mechanism:i8 iterations:i32 salt:bytes password:bytes]",
