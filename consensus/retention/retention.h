@@ -7,8 +7,8 @@
  * any time.
  *
  * Dead records are kept for readers of the log if they are under a hold or younger than the minimum
- * retention, or if a consumer has yet to read them. A segment with such records gets RETAIN_EXPIRE at
- * the time when it would otherwise be trimmed.
+ * retention, or if a consumer has yet to read them. A segment with such records gets RETAIN_EXPIRE
+ * at the time when it would otherwise be trimmed.
  *
  * An erasure makes the leader scan all segments at once (erasure_pass.h).
  *

@@ -2,8 +2,8 @@
  *
  * Once a replica's files reflect every deletion up to the latest RECORD_ERASE_COMMITTED, the node
  * signs that (base/proto/msglog.h) and appends it to the shard's log. One attestation covers all
- * earlier erasures. The node repeats it for each new signer set, so that one set is complete even if
- * replicas move meanwhile. Call the function from the node's event loop. */
+ * earlier erasures. The node repeats it for each new signer set, so that one set is complete even
+ * if replicas move meanwhile. Call the function from the node's event loop. */
 #ifndef QUIPU_SERVICES_AUDIT_ATTESTER_H
 #define QUIPU_SERVICES_AUDIT_ATTESTER_H
 

@@ -195,8 +195,8 @@ static uint64_t installs(const struct run *r)
 	return n < limit ? n : limit;
 }
 
-/* An erasure waits for the compaction of every segment on every replica. The limit detects an endless
- * series of compactions as a hang. */
+/* An erasure waits for the compaction of every segment on every replica. The limit detects an
+ * endless series of compactions as a hang. */
 static uint64_t compactions(const struct run *r)
 {
 	uint64_t n = 0;

@@ -236,9 +236,9 @@ static const struct cli_command commands[] = {
 	{ "certify", "ACCOUNT", "Print a certificate of an account's erasure", RUN(cmd_certify),
 	  .options = SOURCE_OPTIONS " replicas json quiet",
 	  .description =
-		  "Verifies the whole log as `verify` does. If every replica has attested the erasure, "
-		  "and no payload is left in the account's inbox, prints what was destroyed and when, "
-		  "and what remains. Otherwise the exit status is 6.",
+		  "Verifies the whole log as `verify` does. If every replica has attested the "
+		  "erasure, and no payload is left in the account's inbox, prints what was "
+		  "destroyed and when, and what remains. Otherwise the exit status is 6.",
 	  .example = "quipu-audit certify 1f0c6a52d93be470 --bundle log.bundle -t trust.txt" },
 	{ "export", "FILE", "Write a bundle that can be verified offline", RUN(cmd_export),
 	  .options = SOURCE_OPTIONS " shard period-since export-state accept-epoch quiet",

@@ -4,6 +4,7 @@
 #include "gateway/admin/commands.h"
 #include "services/account/account.h"
 
+#include <stdio.h>
 #include <string.h>
 
 /* Fails the request if retention is disabled, because the change would have no effect. */
@@ -191,7 +192,8 @@ static bool require_hold(struct admin_req *r, struct hold *hold)
 							  json_string_length(reason)),
 				       .released = json_is_false(on),
 				       .time_ms = clock_wall_ms(node_clock(r->env->node)) };
-		strcpy(hold->name, name ? json_string_value(name) : "default");
+		snprintf(hold->name, sizeof hold->name, "%s",
+			 name ? json_string_value(name) : "default");
 		return true;
 	}
 	return false;

@@ -26,7 +26,7 @@ static struct cmd hold_cmd(uint64_t account, const char *name, bool held)
 	struct hold h = { account, .released = !held };
 	struct cmd c;
 
-	strcpy(h.name, name);
+	snprintf(h.name, sizeof h.name, "%s", name);
 	hold_put(&hold, &h);
 	c = OP_CMD(account_hold, buf_bytes(&hold));
 	buf_release(&hold);

@@ -298,7 +298,8 @@ static int bundle_read_note(struct offline *o, uint32_t shard, uint64_t version,
 	return err_set(e, ERR_CORRUPT, "the signed notes in %s are incomplete", b->file.path);
 }
 
-/* The pages are the notes after an empty one. They have their proofs for the bundle's checkpoint. */
+/* The pages are the notes after an empty one. They have their proofs for the bundle's
+ * checkpoint. */
 static int bundle_read_permanent(struct offline *o, uint32_t shard, uint64_t from, uint64_t size,
 				 struct buf *page, struct err *e)
 {

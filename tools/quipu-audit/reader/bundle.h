@@ -2,8 +2,8 @@
  *
  * For each shard, call bundle_begin_shard(), then bundle_add_leaf() and bundle_add_record() in
  * offset order, then bundle_add_note() for the head and for each signer set from version 1, and
- * finally bundle_end_shard(). The pages of trimmed permanent records are further notes, after an empty
- * one. Write errors are sticky, and bundle_check() reports them. */
+ * finally bundle_end_shard(). The pages of trimmed permanent records are further notes, after an
+ * empty one. Write errors are sticky, and bundle_check() reports them. */
 #ifndef QUIPU_TOOLS_QUIPU_AUDIT_READER_BUNDLE_H
 #define QUIPU_TOOLS_QUIPU_AUDIT_READER_BUNDLE_H
 

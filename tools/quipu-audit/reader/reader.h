@@ -153,8 +153,8 @@ enum reader_event {
 	/* The source reports that retention has deleted some records.
 	 * The reader does not check this claim. */
 	READER_GAP = 2,
-	/* A proven permanent record (consensus/fsm/permanent.h) in r->gap. These follow READER_GAP in
-	 * order. The reader does not check that none is omitted. */
+	/* A proven permanent record (consensus/fsm/permanent.h) in r->gap. These follow READER_GAP
+	 * in order. The reader does not check that none is omitted. */
 	READER_PERMANENT = 3,
 };
 

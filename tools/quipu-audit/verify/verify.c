@@ -85,8 +85,8 @@ static void verify_cluster(struct verifier *v, const struct finding *cut_finding
 		AZ(history_set_cut(&v->history, t->cut_text.data, t->cut_text.len, NULL));
 }
 
-/* Judges the erasures as of the time of the source, so that an old bundle keeps its result. A shard's
- * finding names its latest overdue erasure. */
+/* Judges the erasures as of the time of the source, so that an old bundle keeps its result. A
+ * shard's finding names its latest overdue erasure. */
 static void check_erasures(struct verifier *v)
 {
 	struct audit_result *result = &v->result;

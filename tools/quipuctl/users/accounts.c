@@ -152,8 +152,8 @@ static bool print_if_unknown(const json_t *o)
 static void print_erased(const json_t *o)
 {
 	if (!print_if_unknown(o))
-		puts("erased the account; its messages and files will be deleted in the background, "
-		     "except while a hold keeps them");
+		puts("erased the account; its messages and files will be deleted in the "
+		     "background, except while a hold keeps them");
 }
 
 static int ctl_account_erase(struct ctl *c)
@@ -260,7 +260,7 @@ static const struct cli_command command_table[] = {
 		  "with it, and \"off\" releases it. An account can have several holds with "
 		  "different names.\n" ABOUT_ACCOUNT,
 	  .example =
-		  "quipuctl account hold 1f0c6a52d93be470 on --name case-4711 --reason 'Court order'" },
+		  "quipuctl account hold 1f0c6a52d93be470 on --name case-4711 --reason Subpoena" },
 	{ "account holds", "", "List the legal holds", RUN(ctl_account_holds),
 	  .example = "quipuctl account holds" },
 	{ "account erase", "ACCOUNT", "Permanently delete an account's devices and inbox",
