@@ -1,5 +1,7 @@
 /* Signs and proposes the attestations of erasures. See attester.h. */
 #include "services/audit/attester.h"
+#include "base/minmax.h"
+#include "base/server/metric.h"
 #include "consensus/fsm/erasure.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
@@ -25,7 +27,8 @@ static bool is_member(const struct msglog_signers *set, uint64_t node, const str
 	return false;
 }
 
-static void attest_if_due(struct attester *a, struct fsm *m, const struct sign_key *key)
+/* Returns false if the replica has deletions to finish first. */
+static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_key *key)
 {
 	uint32_t node = (uint32_t)node_id(a->node);
 	uint64_t size = erasure_committed_end(m);
@@ -33,9 +36,10 @@ static void attest_if_due(struct attester *a, struct fsm *m, const struct sign_k
 	struct msglog_signers set;
 
 	if (!size || audit_is_attested(m, node, size, audit_get_state(m).signers_version) ||
-	    !audit_get_signers(m, &set) || !is_member(&set, node, key) ||
-	    !store_deletions_done(m->store, size))
-		return;
+	    !audit_get_signers(m, &set) || !is_member(&set, node, key))
+		return true;
+	if (!store_deletions_done(m->store, size))
+		return false;
 	msglog_attestation_put(&note, &set, size, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);
 	a->proposing = true;
@@ -44,16 +48,40 @@ static void attest_if_due(struct attester *a, struct fsm *m, const struct sign_k
 		audit_attest(&(struct audit_attest_request){ node, buf_bytes(&note) }, on_attested),
 		a, &a->call);
 	buf_release(&note);
+	return true;
+}
+
+static void check_shard(struct attester *a, struct fsm *m, const struct sign_key *key)
+{
+	struct erasure_wait *wait = &a->waits[m->shard];
+	uint64_t now_ms = node_now_ms(a->node), end = erasure_committed_end(m);
+	struct erasure erasure;
+	unsigned due = 0;
+
+	erasure_list_due(m, 0, &erasure, 1, &due, NULL);
+	if (!due || end != wait->committed_end || !wait->commit_since_ms)
+		wait->commit_since_ms = now_ms;
+	wait->committed_end = end;
+	if (attest_if_due(a, m, key) || !wait->attest_since_ms)
+		wait->attest_since_ms = now_ms;
+	a->longest_wait_ms = max_u64(
+		a->longest_wait_ms, now_ms - min_u64(wait->commit_since_ms, wait->attest_since_ms));
 }
 
 void attester_tick(struct attester *a, const struct sign_key *key)
 {
-	uint32_t shards = node_shard_count(a->node);
-
-	for (unsigned i = 0; i < SHARDS_PER_TICK && i < shards && !a->proposing; i++) {
-		struct fsm *m = node_local_fsm(a->node, a->next_shard++ % shards);
+	for (unsigned i = 0; i < SHARDS_PER_TICK && !a->proposing; i++) {
+		struct fsm *m = node_local_fsm(a->node, a->next_shard);
 
 		if (m)
-			attest_if_due(a, m, key);
+			check_shard(a, m, key);
+		else
+			a->waits[a->next_shard] = (struct erasure_wait){ 0 };
+		if (++a->next_shard < node_shard_count(a->node))
+			continue;
+		metric_set(M_ERASURE_STALLED, a->longest_wait_ms / 1000);
+		a->next_shard = 0;
+		a->longest_wait_ms = 0;
+		return;
 	}
 }

@@ -7,6 +7,7 @@
 #ifndef QUIPU_SERVICES_AUDIT_ATTESTER_H
 #define QUIPU_SERVICES_AUDIT_ATTESTER_H
 
+#include "base/cluster/limits.h"
 #include "base/crypto/sign.h"
 #include "services/client.h"
 
@@ -20,6 +21,12 @@ struct attester {
 	uint32_t next_shard;
 	struct service_call call;
 	bool proposing;
+	/* For the metric, in monotonic time: since when a due erasure has waited with this
+	 * erasure_committed_end(), and since when the replica has been unable to attest. */
+	struct erasure_wait {
+		uint64_t committed_end, commit_since_ms, attest_since_ms;
+	} waits[SHARDS_MAX];
+	uint64_t longest_wait_ms; /* in the current round over the shards */
 };
 
 /* Checks a few shards. Call it periodically, with the node's cosigning key. */

@@ -14,7 +14,7 @@ from support.audit.verify import DELETED, FAILED, NOT_ERASED, SETTINGS, VERIFIED
 from support.node_state import on_disk
 from support.presets import FAST_RETENTION, running
 from support.programs import json_lines, run_program
-from support.server import AdminError, Cluster
+from support.server import AdminError, Cluster, metric
 from support.waiting import until
 
 FAST = [*SETTINGS, *FAST_RETENTION, "shards.count=2"]
@@ -142,11 +142,13 @@ def test_erasure_that_is_not_carried_out_becomes_a_finding_and_survives_a_restar
         finding, = auditor.verify(*auditor.server(), "--erasure-deadline", "1s",
                                   status=NOT_ERASED)["findings"]
         assert finding["check"] == "erasure" and "still readable: 1" in finding["message"]
+        until(lambda: metric(node, "erasure_stalled_seconds") > 0, "the metric")
         node.kill()
         node.set("retain.period=1s")
         node.start()
         await_state(auditor, erased, "complete")
         assert not on_disk(node, body)
+        until(lambda: metric(node, "erasure_stalled_seconds") == 0, "the metric")
 
 
 def test_erasure_is_certified_only_after_every_replica_has_attested(work_dir):

@@ -386,6 +386,16 @@ groups:
             {{ $labels.instance }} does not trust its clock and deletes no expired data.
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#clock-skew
 
+      - alert: QuipuErasureStalled
+        expr: quipu_erasure_stalled_seconds > 6 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            An erasure on {{ $labels.instance }} has made no progress for
+            {{ $value | humanizeDuration }}.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#erasure-stalled
+
       - alert: QuipuFanoutLag
         expr: max by (quipu_cluster) (quipu_consumer_lag_seconds{consumer="fanout"}) > 60
         for: 5m

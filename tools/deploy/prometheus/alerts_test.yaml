@@ -485,6 +485,20 @@ tests:
             labels: 'ALERTS{alertname="QuipuExpirySuspended",alertstate="firing",
               severity="warning",quipu_cluster="bad",instance="a"}'
 
+  - name: QuipuErasureStalled
+    interval: 1m
+    input_series:
+      - series: quipu_erasure_stalled_seconds{quipu_cluster="bad",instance="a"}
+        values: 30000x20
+      - {series: 'quipu_erasure_stalled_seconds{quipu_cluster="good",instance="a"}', values: 600x20}
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuErasureStalled",alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuErasureStalled",alertstate="firing",
+              severity="warning",quipu_cluster="bad",instance="a"}'
+
   - name: QuipuFanoutLag
     interval: 1m
     input_series:
