@@ -92,9 +92,9 @@ static inline void record_mark_moved(struct record *r, uint32_t shard)
 /* Returns true for the kinds that outlive a trim (consensus/fsm/permanent.h). */
 static inline bool record_is_permanent(unsigned kind)
 {
-	return kind == RECORD_OPERATOR || kind == RECORD_HOLD || kind == RECORD_ERASE ||
-	       kind == RECORD_ERASE_DEFERRED || kind == RECORD_ERASE_COMMITTED ||
-	       kind == RECORD_ATTESTATION;
+	return kind == RECORD_OPERATOR || kind == RECORD_SIGNERS || kind == RECORD_HOLD ||
+	       kind == RECORD_ERASE || kind == RECORD_ERASE_DEFERRED ||
+	       kind == RECORD_ERASE_COMMITTED || kind == RECORD_ATTESTATION;
 }
 
 /* Returns the name by which programs print a kind, or "unknown". */

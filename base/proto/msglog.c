@@ -199,7 +199,8 @@ int msglog_attestation_verify(struct msglog_attestation *a, const struct msglog_
 	char origin[NOTE_NAME_MAX];
 
 	format_origin(origin, &set->id, "erased");
-	if (strcmp(a->note.origin, origin) || memcmp(a->note.root, set->hash, SHA256_LEN))
+	if (strcmp(a->note.origin, origin) || a->signers_version != set->version ||
+	    memcmp(a->note.root, set->hash, SHA256_LEN))
 		return err_set(e, ERR_SIGNATURE, "the attestation is for another signer set");
 	for (a->member = 0; a->member < set->n; a->member++) {
 		const struct msglog_signer *signer = &set->signer[a->member];

@@ -43,10 +43,9 @@ static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_k
 	msglog_attestation_put(&note, &set, size, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);
 	a->proposing = true;
-	service_start(
-		node_client(a->node), m->shard,
-		audit_attest(&(struct audit_attest_request){ node, buf_bytes(&note) }, on_attested),
-		a, &a->call);
+	service_start(node_client(a->node), m->shard,
+		      audit_attest(&(struct audit_attest_request){ buf_bytes(&note) }, on_attested),
+		      a, &a->call);
 	buf_release(&note);
 	return true;
 }

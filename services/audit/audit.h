@@ -5,7 +5,6 @@
 #ifndef QUIPU_SERVICES_AUDIT_AUDIT_H
 #define QUIPU_SERVICES_AUDIT_AUDIT_H
 
-#include "base/cluster/limits.h"
 #include "base/crypto/note.h"
 #include "base/crypto/tlog.h"
 #include "log/store/tree.h"

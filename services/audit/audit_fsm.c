@@ -216,16 +216,21 @@ OP_HANDLER(audit_attest)
 {
 	uint8_t key[ATTESTED_KEY_LEN], *row;
 	struct msglog_attestation a;
+	struct msglog_signers set;
 	struct record *record;
+	uint32_t node;
 
 	if (msglog_attestation_parse(&a, req->attestation.data, req->attestation.len, NULL) ||
-	    a.note.size > log_size(m) || a.signers_version > audit_get_state(m).signers_version)
+	    a.note.size > log_size(m))
 		return ST_BAD_REQUEST;
-	if (audit_is_attested(m, req->node, a.note.size, a.signers_version))
+	if (!audit_get_signers(m, &set) || msglog_attestation_verify(&a, &set, NULL))
+		return ST_CHANGED;
+	node = set.signer[a.member].node;
+	if (audit_is_attested(m, node, a.note.size, set.version))
 		return ST_EXISTS;
-	row = row_put(m->store, T_CHECKPOINT, attested_key(key, req->node), sizeof key, 16);
+	row = row_put(m->store, T_CHECKPOINT, attested_key(key, node), sizeof key, 16);
 	put_u64(row, a.note.size);
-	put_u64(row + 8, a.signers_version);
+	put_u64(row + 8, set.version);
 	record = fsm_add_record(m, RECORD_ATTESTATION, ctx->nonce);
 	record->payload = req->attestation.data;
 	record->payload_len = (uint32_t)req->attestation.len;

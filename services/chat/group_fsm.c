@@ -550,7 +550,10 @@ static const struct builtin_consumer fanout_consumer = {
 };
 
 static const struct table_rule tables[] = {
-	{ .table = T_GROUP_MEMBERS, .slot = row_slot_by_id, .export_row = group_members_export },
+	{ .table = T_GROUP_MEMBERS,
+	  .slot = row_slot_by_id,
+	  .export_row = group_members_export,
+	  .purge_row = group_members_purge },
 	{ .table = T_FANIN_POSITION, .shared = true, .import_row = fanin_import_position },
 	{ .table = T_FANIN_SLOT, .slot = fanin_row_slot },
 	{ 0 },

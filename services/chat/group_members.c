@@ -8,6 +8,7 @@
  * shard, because ended memberships do not move. */
 #include "services/chat/group_members.h"
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/proto/message_class.h"
 #include "consensus/fsm/policy.h"
 #include "services/chat/fanin.h"
@@ -19,6 +20,7 @@ struct member_entry {
 	uint64_t since; /* start << 8 | role */
 	uint64_t until; /* exclusive end offset; 0 for a current member */
 } PACKED;
+#define FORMER_MEMBERS_MAX (2 * CHAT_MEMBERS_MAX)
 #define START_IS_SEQUENCE (1ull << 55) /* the start is a sequence number, not an offset */
 
 static struct member_entry *members_row(struct fsm *m, uint64_t group, uint32_t *n_entries)
@@ -58,17 +60,56 @@ unsigned group_member_role(struct fsm *m, uint64_t group, uint64_t account)
 	return 0;
 }
 
-bool group_has_held_member(struct fsm *m, uint64_t group)
+static bool any_held(struct fsm *m, unsigned table, uint64_t group, uint64_t offset,
+		     struct bytes held)
+{
+	uint32_t len = 0;
+	const struct member_entry *row = row_get_id(m->store, table, group, &len);
+
+	for (uint32_t i = 0; i < len / sizeof *row; i++)
+		if ((!row[i].until || offset < row[i].until) &&
+		    held_keys_contain(held, row[i].account))
+			return true;
+	return false;
+}
+
+bool group_has_held_member(struct fsm *m, uint64_t group, uint64_t offset)
 {
 	struct buf copy = BUF_INIT;
 	struct bytes held = policy_copy_held_keys(m, &copy);
-	uint32_t n_entries, i = 0;
-	const struct member_entry *row = members_row(m, group, &n_entries);
+	bool found = any_held(m, T_GROUP_MEMBERS, group, offset, held) ||
+		     any_held(m, T_GROUP_FORMER_MEMBERS, group, offset, held);
 
-	while (i < n_entries && !held_keys_contain(held, row[i].account))
-		i++;
 	buf_release(&copy);
-	return i < n_entries;
+	return found;
+}
+
+/* Adds ended memberships to the group's row in T_GROUP_FORMER_MEMBERS, which is in the order of
+ * their ends. Those without a retained record make room, and then the oldest that are not held. */
+static void add_former_members(struct fsm *m, uint64_t group, struct bytes ended)
+{
+	struct buf all = BUF_INIT, copy = BUF_INIT;
+	struct bytes held = policy_copy_held_keys(m, &copy);
+	struct member_entry *entries;
+	uint32_t len = 0;
+	const void *row = row_get_id(m->store, T_GROUP_FORMER_MEMBERS, group, &len);
+	size_t n, kept = 0;
+
+	buf_put(&all, row, len);
+	buf_put(&all, ended.data, ended.len);
+	entries = (struct member_entry *)all.data;
+	n = all.len / sizeof *entries;
+	for (size_t i = 0; i < n; i++)
+		if (entries[i].until > store_trim_offset(m->store) && kept < FORMER_MEMBERS_MAX &&
+		    (kept + n - i <= FORMER_MEMBERS_MAX ||
+		     held_keys_contain(held, entries[i].account)))
+			entries[kept++] = entries[i];
+	if (kept)
+		memcpy(row_put_id(m->store, T_GROUP_FORMER_MEMBERS, group,
+				  (uint32_t)(kept * sizeof *entries)),
+		       entries, kept * sizeof *entries);
+	buf_release(&copy);
+	buf_release(&all);
 }
 
 /* Estimates the total size of the members' copies of one record. */
@@ -165,7 +206,7 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 {
 	const uint64_t start = fsm_last_move(m) ? START_IS_SEQUENCE | n : offset;
 	uint64_t fanout_done = fanout_completed_offset(m);
-	struct buf b = BUF_INIT;
+	struct buf b = BUF_INIT, ended = BUF_INIT;
 	uint32_t old_n, old_i = 0;
 	const struct member_entry *old = members_row(m, state->group, &old_n);
 	unsigned new_i = 0;
@@ -198,6 +239,7 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 			new_i++;
 		} else {
 			write_member(&b, account, since, offset + 1);
+			write_member(&ended, account, 0, offset + 1);
 		}
 	}
 	fits = b.len <= 2 * CHAT_MEMBERS_MAX * sizeof *old;
@@ -206,8 +248,11 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 
 		if (b.len)
 			memcpy(row, b.data, b.len);
+		if (ended.len)
+			add_former_members(m, state->group, buf_bytes(&ended));
 	}
 	buf_release(&b);
+	buf_release(&ended);
 	return fits;
 }
 
@@ -220,4 +265,19 @@ void group_members_export(struct fsm *m, const struct moved_row *row, struct buf
 	for (uint32_t i = 0; i < row->len / sizeof *entries; i++)
 		if (!entries[i].until)
 			buf_put(value, &entries[i], sizeof *entries);
+}
+
+void group_members_purge(struct fsm *m, const struct moved_row *row)
+{
+	uint64_t group = get_be64(row->key), end = store_meta(m->store)->next_offset;
+	struct buf ended = BUF_INIT;
+	uint32_t n_entries;
+	const struct member_entry *entries = members_row(m, group, &n_entries);
+
+	for (uint32_t i = 0; i < n_entries; i++)
+		if (!entries[i].until)
+			write_member(&ended, entries[i].account, 0, end);
+	if (ended.len && fsm_transfer(m)->phase == TRANSFER_PURGING)
+		add_former_members(m, group, buf_bytes(&ended));
+	buf_release(&ended);
 }

@@ -16,8 +16,9 @@ unsigned group_member_role(struct fsm *m, uint64_t group, uint64_t account);
  * that has ended may have been forgotten. */
 bool group_member_received(struct fsm *m, uint64_t account, const struct record *rec);
 
-/* Returns true if a current member is under a hold. */
-bool group_has_held_member(struct fsm *m, uint64_t group);
+/* Returns true if a held account is a member, or was one when the group's record at `offset` had
+ * been appended. That includes the records that a group has left behind in a slot move. */
+bool group_has_held_member(struct fsm *m, uint64_t group, uint64_t offset);
 
 /* Makes the members of `state` effective from the group's n-th record, which is at `offset`. It is
  * the last record that departing members receive, so their entries stay until fan-out has passed
@@ -27,6 +28,9 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 
 /* Implements table_rule.export_row for T_GROUP_MEMBERS. */
 void group_members_export(struct fsm *m, const struct moved_row *row, struct buf *value);
+
+/* Implements table_rule.purge_row for it. */
+void group_members_purge(struct fsm *m, const struct moved_row *row);
 
 /* Writes the account IDs of the recipients of the group record `rec` to `members`, in
  * ascending order, and returns their number. If the record ends a recipient's membership, the bit

@@ -121,7 +121,7 @@ enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summ
  * shows what the member has received. */
 static bool is_held(struct fsm *m, const struct record_summary *record)
 {
-	return chat_is_group(record->key) && group_has_held_member(m, record->key);
+	return chat_is_group(record->key) && group_has_held_member(m, record->key, record->offset);
 }
 
 /* Records that still await fan-out must stay in the log. */

@@ -3,13 +3,15 @@
 
 import json
 import os
+import time
 
 import pytest
 
 from support.api.device import device_in_shard, hex_id, new_accounts
 from support.api.group import CREATE, Group, publish_devices
 from support.api.traffic import send
-from support.audit.forgery import read_bundle, write_bundle
+from support.audit.forgery import read_bundle, sign_cut, write_bundle
+from support.audit.msglog import b64, load_key, root
 from support.audit.verify import DELETED, FAILED, NOT_ERASED, SETTINGS, VERIFIED, Auditor
 from support.node_state import on_disk
 from support.presets import FAST_RETENTION, running
@@ -18,6 +20,7 @@ from support.server import AdminError, Cluster, metric
 from support.waiting import until
 
 FAST = [*SETTINGS, *FAST_RETENTION, "shards.count=2"]
+HOLD, ERASE_DEFERRED = 11, 12
 
 
 @pytest.fixture
@@ -89,6 +92,23 @@ def test_overlapping_holds_keep_what_was_sent_and_received_across_a_split(node):
           "an empty inbox")
     ctl(node, "account", "hold", hex_id(held), "off", "--name", "case-2")
     await_deletion(node, *kept)
+
+
+def test_hold_keeps_the_records_that_a_moved_group_has_left_behind(node, auditor):
+    held, other, third = (device_in_shard(node, 0) for _ in range(3))
+    group = Group()
+    group.apply(node, held, publish_devices(node, [held]), CREATE, [other])
+    send_secret(node, other, group.id, gepoch=1)
+    ctl(node, "shard", "split", "--count", "3", "--wait")
+    ctl(node, "slots", "move", "0-16383", "2", "--all", "--wait")
+    node.admin("account-hold", account=hex_id(held), on=True)
+    node.admin("retention-ttl", seconds=1)
+    for shard in (0, 1):    # A later record is deleted only after the group's has been scanned.
+        ctl(node, "slots", "move", "0-16383", shard, "--all", "--wait")
+        await_deletion(node, send_secret(node, third, other.account))
+    records = json_lines(auditor.run("replay", *auditor.server(), "--format=jsonl", "--group",
+                                     "%016x" % group.id, status=(VERIFIED, DELETED)).stdout)
+    assert [r.get("redacted") for r in records if r["kind"] == "message"] == [None]
 
 
 def test_invalid_change_of_a_hold_is_explained(node):
@@ -228,3 +248,50 @@ def test_no_permanent_record_can_be_omitted_or_changed(work_dir):
             write_bundle(forged, [log], cut)
             findings = auditor.verify("--bundle", forged, status=FAILED)["findings"]
             assert [f["check"] for f in findings] == [check]
+
+
+class Forger:
+    """Appends records to the only shard of an exported log, and signs them with its node's keys."""
+
+    def __init__(self, node, auditor):
+        self.auditor, self.path = auditor, auditor.directory / "bundle"
+        auditor.run("export", *auditor.server(), self.path)
+        (self.log,), _ = read_bundle(self.path)
+        self.key, self.log_key = (load_key(node.data / name) for name in ("cosign.key", "log.key"))
+
+    def append(self, kind, **fields):
+        last = self.log.records[-1]
+        self.log.records.append(last.changed(**{
+            "kind": kind, "lamport": last.lamport + 1, "n": 0, "seq": 0, "payload": b"", **fields}))
+
+    def verify(self, status):
+        """Verifies the log as of a week later."""
+        self.log.rehash()
+        note, time_s = self.log.checkpoint, int(time.time()) + 7 * 86400
+        note.lines[1:3] = [str(self.log.end), b64(root(self.log.leaves))]
+        names = [line.split()[1] for line in note.signatures]
+        note.signatures = [self.log_key.sign(name, note.text) if name == note.origin else
+                           self.key.cosign(name, note.text, time_s) for name in names]
+        write_bundle(self.path, [self.log], sign_cut([self.log], time_s, self.log_key))
+        return self.auditor.verify("--bundle", self.path, status=status)
+
+
+def test_only_a_hold_on_the_sender_justifies_a_remaining_payload(work_dir):
+    with running(work_dir / "data", [*SETTINGS, "shards.count=1", "retain.period=24h"]) as node:
+        auditor = Auditor(node, work_dir)
+        (erased,), (other,), (held,) = new_accounts(node, 3)
+        send(node, held, [(erased.account, b"kept")])
+        ack, = send(node, other, [(erased.account, b"not kept")])
+        node.admin("account-hold", account=hex_id(held), on=True)
+        node.admin("account-erase", account=hex_id(erased))
+        forger = Forger(node, auditor)
+    records = forger.log.records
+    forger.append(ERASE_DEFERRED, key=erased.account, sender=held.account)
+    assert forger.verify(NOT_ERASED)["erasures"][0]["state"] == "overdue"
+    records[ack["offset"]] = records[ack["offset"]].redacted()
+    assert forger.verify(VERIFIED)["erasures"][0]["state"] == "deferred"
+    # A retained permanent record has no excuse for a missing payload.
+    at = next(i for i, record in enumerate(records) if record.kind == HOLD)
+    records[at] = records[at].redacted()
+    assert [(f["check"], f["offset"]) for f in forger.verify(FAILED)["findings"]] == [
+        ("changed", at)]

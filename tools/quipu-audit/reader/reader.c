@@ -796,6 +796,13 @@ enum reader_event reader_next(struct reader *r, struct record *record)
 		r->n_verified = r->records.n_read;
 		return READER_FAILED;
 	}
+	/* Redaction does not change the leaf, so only this check exposes it. */
+	if (record_is_permanent(record->kind) && record->flags & RECORD_REDACTED) {
+		fail(r, FINDING_CHANGED, r->state.next, "the permanent record lacks its payload");
+		r->pending = r->finding;
+		r->n_verified = r->records.n_read;
+		return READER_FAILED;
+	}
 	r->state.lamport = record->lamport;
 	record->offset = r->state.next++;
 	if (r->gap.end)

@@ -10,7 +10,8 @@
 
 static const char *const not_attested[] = {
 	"The nodes' journals, until they are overwritten, and backups that were made earlier.",
-	"The disks of nodes that had left the cluster, and disk blocks that were freed.",
+	"The disks of nodes that had stopped being replicas, and disk blocks that were freed.",
+	"Copies from a cancelled slot move, on replicas that this audit has not read.",
 	"Attachments and the account's profile, which the cluster deletes outside the signed log.",
 	"Copies on devices, and those that readers of the log have made.",
 };
@@ -19,7 +20,7 @@ void certificate_count(struct audit_result *result, const struct record *r)
 {
 	uint64_t account = result->tool->verify.certify;
 
-	if (!account || !r->n || r->flags & RECORD_MOVED)
+	if (!account || !r->n)
 		return;
 	if (r->key == account)
 		result->inbox_records++;
@@ -74,14 +75,14 @@ static json_t *describe_remains(const struct audit_result *result)
 	json_t *list = json_array();
 
 	add_sentence(list,
-		     "Records in the account's inbox that still show the sender, the time and the "
-		     "headers, but no content: %" PRIu64 ". Retention deletes them.",
+		     "Stored records of the account's inbox, which show the sender, the time and "
+		     "the headers, but no content: %" PRIu64 ".",
 		     result->inbox_records);
-	add_sentence(
-		list,
-		"Encrypted messages that the account has sent, in other inboxes and in groups: "
-		"%" PRIu64 ". Retention deletes them.",
-		result->sent_payloads);
+	add_sentence(list,
+		     "Stored copies of the encrypted messages that the account has sent, in other "
+		     "inboxes and in groups: %" PRIu64 ".",
+		     result->sent_payloads);
+	add_sentence(list, "Retention deletes both, unless a legal hold keeps them.");
 	add_sentence(list, "The account's ID stays in the records of this erasure, of holds and of "
 			   "operators' actions, and its public keys in the key transparency log.");
 	return list;

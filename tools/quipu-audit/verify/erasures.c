@@ -1,6 +1,7 @@
 /* Determines the state of each erasure. See erasures.h. */
 #include "tools/quipu-audit/verify/erasures.h"
 #include "base/alloc.h"
+#include "base/crypto/hash.h"
 #include "base/map.h"
 #include "base/minmax.h"
 #include "base/timestamp.h"
@@ -15,8 +16,9 @@ struct held_account {
 	uint64_t released_ms; /* of the latest release */
 };
 
-/* The attestations of one shard. Those of an earlier signer set that arrive late are ignored. */
+/* The attestations of one shard. Only those of the latest signer set so far count. */
 struct shard_progress {
+	uint64_t signers_version; /* of the latest RECORD_SIGNERS, or 0 */
 	struct msglog_signers set;
 	uint64_t size[MSGLOG_SIGNERS_MAX], time_s[MSGLOG_SIGNERS_MAX]; /* per member */
 	struct erasure_part **committed; /* the parts that await attestations */
@@ -26,10 +28,12 @@ struct shard_progress {
 struct erasures {
 	uint64_t deadline_ms;
 	bool knows_holds;
-	struct map payloads; /* key -> count */
-	struct map holds;    /* account -> struct held_account */
-	struct map parts;    /* account -> its earliest struct erasure_part */
-	struct map shards;   /* shard -> struct shard_progress */
+	uint64_t released_ms;	       /* of the latest release of any hold */
+	struct map payloads;	       /* key -> count */
+	struct map payloads_by_sender; /* pair_key() -> count, at least for held senders */
+	struct map holds;	       /* account -> struct held_account */
+	struct map parts;	       /* account -> its earliest struct erasure_part */
+	struct map shards;	       /* shard -> struct shard_progress */
 };
 
 struct erasures *erasures_new(uint64_t deadline_ms, bool knows_holds)
@@ -39,6 +43,7 @@ struct erasures *erasures_new(uint64_t deadline_ms, bool knows_holds)
 	x->deadline_ms = deadline_ms;
 	x->knows_holds = knows_holds;
 	map_init(&x->payloads);
+	map_init(&x->payloads_by_sender);
 	map_init(&x->holds);
 	map_init(&x->parts);
 	map_init(&x->shards);
@@ -59,6 +64,7 @@ void erasures_free(struct erasures *x)
 		free(slot->val);
 	}
 	map_release(&x->payloads);
+	map_release(&x->payloads_by_sender);
 	map_release(&x->holds);
 	map_release(&x->parts);
 	map_release(&x->shards);
@@ -68,7 +74,9 @@ void erasures_free(struct erasures *x)
 void erasures_begin_pass(struct erasures *x)
 {
 	map_release(&x->payloads);
+	map_release(&x->payloads_by_sender);
 	map_init(&x->payloads);
+	map_init(&x->payloads_by_sender);
 }
 
 /* Returns the map's value for `key`, which starts as `size` zero bytes. */
@@ -81,7 +89,7 @@ static void *get_or_add(struct map *map, uint64_t key, size_t size)
 
 /* ---- Records ----------------------------------------------------------------------------- */
 
-/* A record that cannot be read must not prolong a deferral, so it counts as a release. */
+/* A record that cannot be decoded must not prolong a deferral, so it counts as a release. */
 static void add_hold(struct erasures *x, const struct record *r)
 {
 	struct held_account *held = get_or_add(&x->holds, r->key, sizeof *held);
@@ -91,7 +99,7 @@ static void add_hold(struct erasures *x, const struct record *r)
 		held->n_holds++;
 	} else if (held->n_holds) {
 		held->n_holds--;
-		held->released_ms = r->time_ms;
+		x->released_ms = held->released_ms = r->time_ms;
 	}
 }
 
@@ -166,7 +174,8 @@ static enum finding_class add_attestation(struct erasures *x, struct reader *rea
 	struct msglog_signers set = progress->set;
 
 	if (msglog_attestation_parse(&a, r->payload, r->payload_len, NULL) ||
-	    a.note.size > r->offset || a.signers_version < set.version ||
+	    a.note.size > r->offset ||
+	    a.signers_version < max_u64(set.version, progress->signers_version) ||
 	    a.signers_version > reader->signers.version)
 		return FINDING_NONE;
 	if (a.signers_version > set.version && reader_get_signers(reader, a.signers_version, &set))
@@ -185,6 +194,42 @@ static enum finding_class add_attestation(struct erasures *x, struct reader *rea
 	return FINDING_NONE;
 }
 
+static void add_signers(struct erasures *x, uint32_t shard, const struct record *r)
+{
+	struct shard_progress *progress = get_or_add(&x->shards, shard, sizeof *progress);
+	struct msglog_signers set;
+
+	if (!msglog_signers_parse(&set, r->payload, r->payload_len, NULL))
+		progress->signers_version = set.version;
+}
+
+static bool is_held(const struct erasures *x, uint64_t account)
+{
+	const struct held_account *held = map_get(&x->holds, account);
+
+	return held && held->n_holds;
+}
+
+static uint64_t pair_key(uint64_t key, uint64_t sender)
+{
+	return xxh3((const uint64_t[]){ key, sender }, 16);
+}
+
+static void increment(struct map *counters, uint64_t key)
+{
+	map_put(counters, key, (void *)((uintptr_t)map_get(counters, key) + 1));
+}
+
+void erasures_count_payload(struct erasures *x, uint32_t shard, const struct record *r)
+{
+	if (!r->n || r->flags & RECORD_REDACTED)
+		return;
+	increment(&x->payloads, r->key);
+	/* The holds are known only at the end of shard 0. */
+	if (shard == 0 || is_held(x, r->sender))
+		increment(&x->payloads_by_sender, pair_key(r->key, r->sender));
+}
+
 enum finding_class erasures_add(struct erasures *x, struct reader *reader, const struct record *r)
 {
 	switch (r->kind) {
@@ -197,17 +242,32 @@ enum finding_class erasures_add(struct erasures *x, struct reader *reader, const
 	case RECORD_ERASE_COMMITTED:
 		add_step(x, reader->shard, r);
 		break;
+	case RECORD_SIGNERS:
+		add_signers(x, reader->shard, r);
+		break;
 	case RECORD_ATTESTATION:
 		return add_attestation(x, reader, r);
 	default:
-		if (r->n && !(r->flags & RECORD_REDACTED))
-			map_put(&x->payloads, r->key,
-				(void *)((uintptr_t)map_get(&x->payloads, r->key) + 1));
+		erasures_count_payload(x, reader->shard, r);
 	}
 	return FINDING_NONE;
 }
 
 /* ---- States ------------------------------------------------------------------------------ */
+
+/* Returns true if holds justify all payloads in the inbox of a deferred erasure. */
+static bool are_all_held(const struct erasures *x, const struct erasure_status *s)
+{
+	uint64_t held = 0;
+
+	if (!x->knows_holds || is_held(x, s->account))
+		return true;
+	MAP_FOREACH(slot, &x->holds)
+		if (is_held(x, slot->key))
+			held += (uintptr_t)map_get(&x->payloads_by_sender,
+						   pair_key(s->account, slot->key));
+	return held >= s->payloads;
+}
 
 static struct erasure_status get_status(const struct erasures *x, uint64_t account,
 					const struct erasure_part *parts, uint64_t now_ms)
@@ -221,15 +281,17 @@ static struct erasure_status get_status(const struct erasures *x, uint64_t accou
 	for (const struct erasure_part *part = parts; part; part = part->next) {
 		const struct held_account *held = map_get(&x->holds, part->held_by);
 
-		if (part->step == PART_DEFERRED && (!x->knows_holds || (held && held->n_holds))) {
-			s.held_by = part->held_by;
-			continue;
-		}
-		unfinished |= part->step != PART_ATTESTED;
 		due_from_ms = max_u64(due_from_ms,
 				      max_u64(part->time_ms, held ? held->released_ms : 0));
+		if (part->step == PART_DEFERRED && (!x->knows_holds || is_held(x, part->held_by)))
+			s.held_by = part->held_by;
+		else
+			unfinished |= part->step != PART_ATTESTED;
 	}
-	if (unfinished || (s.payloads && !s.held_by))
+	/* The release of any hold can have made payloads due. */
+	if (s.held_by)
+		due_from_ms = max_u64(due_from_ms, x->released_ms);
+	if (unfinished || (s.payloads && !(s.held_by && are_all_held(x, &s))))
 		s.state = now_ms > due_from_ms + x->deadline_ms ? ERASURE_OVERDUE :
 								  ERASURE_IN_PROGRESS;
 	else

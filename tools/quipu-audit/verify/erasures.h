@@ -47,6 +47,9 @@ void erasures_begin_pass(struct erasures *x);
  * Returns FINDING_NONE, or the class of reader->finding if a signer set cannot be obtained. */
 enum finding_class erasures_add(struct erasures *x, struct reader *reader, const struct record *r);
 
+/* Adds only the payload of a record, such as one from another replica. */
+void erasures_count_payload(struct erasures *x, uint32_t shard, const struct record *r);
+
 /* Returns all erasures as of the Unix time now_ms, the most urgent and then the latest first. The
  * caller frees the array, which points into `x`. */
 struct erasure_status *erasures_list(const struct erasures *x, uint64_t now_ms, size_t *n);

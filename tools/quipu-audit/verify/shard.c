@@ -325,10 +325,6 @@ static int count_record(struct pass *p, const struct record *r, struct err *e)
 	if (p->node)
 		return 0;
 	certificate_count(&p->v->result, r);
-	if (r->kind == RECORD_SIGNERS && result_add_event(&p->v->result, p->shard, r))
-		p->position->restore = r->offset;
-	if (r->kind == RECORD_SIGNERS)
-		count_signers(p, r);
 	return p->v->references ? references_add(p->v->references, p->shard, r, p->reader.leaf, e) :
 				  0;
 }
@@ -339,6 +335,8 @@ static bool follow_record(struct pass *p, const struct record *r)
 	struct shard_position *position = p->position;
 	bool permanent = record_is_permanent(r->kind);
 
+	if (p->node)
+		erasures_count_payload(p->v->erasures, p->shard, r);
 	if (p->node || r->offset < position->permanent_end)
 		return true;
 	position->permanent_end = r->offset + 1;
@@ -346,8 +344,11 @@ static bool follow_record(struct pass *p, const struct record *r)
 	    r->seq > position->permanent + permanent)
 		p->omitted = position->permanent + 1;
 	position->permanent += permanent;
-	if (r->kind == RECORD_OPERATOR)
-		result_add_event(&p->v->result, p->shard, r);
+	if ((r->kind == RECORD_OPERATOR || r->kind == RECORD_SIGNERS) &&
+	    result_add_event(&p->v->result, p->shard, r))
+		position->restore = r->offset;
+	if (r->kind == RECORD_SIGNERS)
+		count_signers(p, r);
 	return !erasures_add(p->v->erasures, &p->reader, r) || report_finding(p);
 }
 
@@ -514,7 +515,7 @@ static bool check_permanent(struct pass *p)
 {
 	return !p->omitted || report(p, VERDICT_FAILED, "permanent", FINDING_NO_OFFSET,
 				     "the source omits permanent record number %" PRIu64
-				     ", which is of an operator's action, a hold or an erasure",
+				     ", such as an operator's action",
 				     p->omitted);
 }
 
