@@ -336,6 +336,7 @@ static int write_index(struct compaction *c, struct err *e)
 		goto out;
 	index_header_put(&out, ir.shard, ir.base, ir.end, ir.n_locations, ir.n_keys);
 	buf_put(&out, c->locations, c->n_locations * sizeof *c->locations);
+	buf_put(&out, ir.tags.data, ir.tags.len);
 	/* The key entries refer to frames by number, so they are copied unchanged. */
 	buf_put(&out, ir.p, (size_t)(ir.limit - ir.p));
 	c->footer.index_checksum = index_checksum_put(&out);

@@ -111,7 +111,11 @@ int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e
 	if ((uint64_t)r->n_locations * sizeof *r->locations > left)
 		return err_set(e, ERR_CORRUPT, "the index file is too short for its frame count");
 	r->locations = (const void *)(p + INDEX_HEADER);
-	r->p = (const uint8_t *)(r->locations + r->n_locations);
+	left -= r->n_locations * sizeof *r->locations;
+	if (r->end - r->base > left / sizeof(uint32_t))
+		return err_set(e, ERR_CORRUPT, "the index file is too short for its record count");
+	r->tags = bytes_of(r->locations + r->n_locations, (r->end - r->base) * sizeof(uint32_t));
+	r->p = r->tags.data + r->tags.len;
 	r->limit = p + n - 8;
 	if ((uint64_t)r->n_keys * INDEX_KEY > (uint64_t)(r->limit - r->p))
 		return err_set(e, ERR_CORRUPT, "the index file is too short for its key count");

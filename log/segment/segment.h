@@ -14,7 +14,7 @@
 
 #define SEGMENT_HEADER 4096u
 #define SEGMENT_FOOTER 4096u
-#define INDEX_VERSION 1
+#define INDEX_VERSION 2
 
 /* The fields before `tree` are stored as they are. */
 struct segment_header {
@@ -64,10 +64,27 @@ struct key_index {
 };
 #define KEY_INDEX_NO_PREV UINT64_MAX
 
+/* An index has a tag for each record, which costs an append no lookup. The tags of senders are odd,
+ * and may collide. A copy for a group member or for the sender has the tag 0. */
+#define INDEX_TAG_TRIM 2u
+
+static inline uint32_t index_tag_of_sender(uint64_t sender)
+{
+	return (uint32_t)(sender ^ sender >> 31) << 1 | 1;
+}
+
+static inline uint32_t index_tag(const struct record *r)
+{
+	if (r->kind == RECORD_TRIM)
+		return INDEX_TAG_TRIM;
+	return r->sender && !(r->flags & RECORD_HAS_SOURCE) ? index_tag_of_sender(r->sender) : 0;
+}
+
 /* Append the parts of an index file, in this order:
  *
  *   header     magic QUIPUIX1, version u32, shard u32, base u64, end u64, frames u32, keys u32
  *   locations  a struct frame_location per frame, which the caller appends
+ *   tags       the index_tag() of each record (u32), which the caller appends
  *   keys       ascending: key, first_n, last_n, prev (u64 each), n u32, zero u32,
  *              n x { first sequence number u64, frame number u32 }
  *   checksum   XXH3-64 of all preceding bytes */
@@ -80,6 +97,7 @@ struct index_reader {
 	uint32_t shard, n_locations, n_keys;
 	uint64_t base, end, checksum;
 	const struct frame_location *locations;
+	struct bytes tags;
 	const uint8_t *p, *limit; /* The encoded keys that have not been read. */
 	uint32_t left;		  /* Their number. */
 };

@@ -51,13 +51,14 @@ void sindex_free(struct sindex *x)
 	}
 	map_release(&x->keys);
 	free(x->locations);
+	buf_release(&x->tags);
 	free(x);
 }
 
 void sindex_cache(struct store *s, struct segment *seg)
 {
 	struct sindex *x = seg->index;
-	uint64_t bytes = sizeof *x + x->cap_locations * sizeof *x->locations;
+	uint64_t bytes = sizeof *x + x->cap_locations * sizeof *x->locations + x->tags.cap;
 	struct cache_item *victim;
 
 	MAP_FOREACH(slot, &x->keys) {
@@ -184,6 +185,7 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t base, const struct f
 		uint32_t off, const struct record *recs, unsigned n, bool rebuild)
 {
 	uint32_t frame = add_location(x, f->base, off, f->count);
+	uint8_t *tags = buf_extend(&x->tags, n * sizeof(uint32_t));
 	unsigned i;
 
 	for (i = 0; i < n; i++) {
@@ -191,6 +193,7 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t base, const struct f
 		struct key_index *k;
 		uint64_t prev = 0;
 
+		put_u32(tags + i * sizeof(uint32_t), index_tag(r));
 		if (!r->n)
 			continue; /* The record is not in an inbox. */
 		if (!rebuild)
@@ -230,6 +233,7 @@ int sindex_write(struct store *s, struct segment *seg, uint64_t *checksum, struc
 	qsort(keys, n, sizeof *keys, compare_keys);
 	index_header_put(&b, s->cfg.shard, seg->base, seg->end, x->n_locations, n);
 	buf_put(&b, x->locations, x->n_locations * sizeof *x->locations);
+	buf_put(&b, x->tags.data, x->tags.len);
 	for (i = 0; i < n; i++)
 		index_key_put(&b, keys[i].val);
 	free(keys);
@@ -259,6 +263,7 @@ static int index_fill(struct sindex *x, struct index_reader *r)
 
 		add_location(x, location.base, location.off, location.count);
 	}
+	buf_put(&x->tags, r->tags.data, r->tags.len);
 	while ((rv = index_next_key(r, &k, &p)) == 1) {
 		struct key_index *to = add_key(x, k.key, k.first_n, k.prev);
 

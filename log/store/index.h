@@ -1,4 +1,5 @@
-/* The index of each segment, which finds frames by offset and by key. Private to log/store/. */
+/* The index of each segment, which finds frames by offset, by key and by sender. Private to
+ * log/store/. */
 #ifndef QUIPU_LOG_STORE_INDEX_H
 #define QUIPU_LOG_STORE_INDEX_H
 
@@ -10,6 +11,7 @@ struct sindex {
 	uint64_t base;		/* Of that segment. */
 	struct frame_location *locations;
 	uint32_t n_locations, cap_locations;
+	struct buf tags; /* The index_tag() of each record, as a u32. */
 	struct map keys; /* Maps a key to its struct key_index. */
 };
 

@@ -1,5 +1,5 @@
-/* Reads a shard's records by offset, or by key in either direction. Each frame comes from the cache
- * of decoded frames or from a single pread(). */
+/* Reads a shard's records by offset, by account, or by key in either direction. Each frame comes
+ * from the cache of decoded frames or from a single pread(). */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/minmax.h"
@@ -176,6 +176,93 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
 			       s->cfg.shard, seg->base, b.next);
 	*count = (uint32_t)(b.next - from);
 	return 0;
+}
+
+/* ---- Searching by account ---------------------------------------------------------------- */
+
+static bool has_tag(const struct sindex *x, uint64_t first, uint32_t count, uint32_t sender_tag)
+{
+	const uint8_t *tags = x->tags.data + first * sizeof(uint32_t);
+	bool found = false;
+
+	for (size_t i = 0; i < count; i++) {
+		uint32_t tag = get_u32(tags + i * sizeof tag);
+
+		found |= tag == sender_tag || tag == INDEX_TAG_TRIM;
+	}
+	return found;
+}
+
+struct account_search {
+	uint64_t account, next, end;
+	bool (*cb)(void *arg, const struct record *r);
+	void *arg;
+	bool stop;
+};
+
+static int search_frame(struct store *s, struct segment *seg, const struct sindex *x,
+			uint32_t frame, struct account_search *a, struct err *e)
+{
+	const struct frame_location *p = &x->locations[frame];
+	uint32_t sender_tag = index_tag_of_sender(a->account);
+	const struct cached_frame *c;
+	struct record r;
+	int rv = segment_read_frame(s, seg, p, frame_end(seg, x, frame), &c, e);
+
+	for (; !rv && !a->stop && a->next < min_u64(a->end, p->base + p->count); a->next++) {
+		uint32_t i = (uint32_t)(a->next - p->base);
+
+		if (c->slots[i].key != a->account &&
+		    !has_tag(x, a->next - seg->base, 1, sender_tag))
+			continue;
+		decode_cached_record(c, i, &r);
+		s->stats.read_cost += RECORD_COST + r.headers_len + r.payload_len;
+		if (r.kind == RECORD_TRIM || (r.key == a->account && r.n) ||
+		    (r.sender == a->account && index_tag(&r)))
+			a->stop = !a->cb(a->arg, &r);
+	}
+	return rv;
+}
+
+int store_search_account(struct store *s, uint64_t account, uint64_t *next, uint64_t end,
+			 bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e)
+{
+	struct account_search a = { account, *next, end, cb, arg, false };
+	uint64_t cost_limit = store_read_cost(s) + STORE_READ_COST_MAX;
+	const struct key_index *inbox;
+	uint32_t frame, at = 0;
+	struct segment *seg;
+	struct sindex *x;
+	int rv;
+
+	if (*next >= end)
+		return 0;
+	rv = locate_record(s, *next, &seg, &x, &frame, e);
+	if (rv)
+		return rv;
+	inbox = map_get(&x->keys, account);
+	for (; !rv && !a.stop && a.next < end && frame < x->n_locations; frame++) {
+		const struct frame_location *p = &x->locations[frame];
+
+		if (p->base < seg->base || a.next - p->base >= p->count ||
+		    p->base + p->count > seg->end)
+			return err_set(e, ERR_CORRUPT,
+				       "shard %u: the index of segment %016" PRIx64 " has a gap",
+				       s->cfg.shard, seg->base);
+		while (inbox && at < inbox->n && inbox->frames[at] < frame)
+			at++;
+		if ((inbox && at < inbox->n && inbox->frames[at] == frame) ||
+		    has_tag(x, p->base - seg->base, p->count, index_tag_of_sender(account)))
+			rv = search_frame(s, seg, x, frame, &a, e);
+		else
+			a.next = min_u64(end, p->base + p->count);
+		s->stats.read_cost += p->count * sizeof(uint32_t);
+		a.stop |= store_read_cost(s) >= cost_limit;
+	}
+	if (rv == ERR_AGAIN && a.next > *next)
+		rv = 0;
+	*next = a.next;
+	return rv;
 }
 
 /* ---- Reading by key ---------------------------------------------------------------------- */

@@ -280,6 +280,16 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_bytes,
 		       struct buf *out, uint32_t *count, struct err *e);
 
+/* Passes to `cb`, in offset order, the retained records from *next up to `end` that are in the
+ * inbox of `account`, that it has sent (without their copies), or that are a RECORD_TRIM. Unlike a
+ * read by key, this includes expired records and those of a key that has moved away.
+ *
+ * The search advances *next, which must be at least the trim offset. It stops after one segment, at
+ * a cost of STORE_READ_COST_MAX, or when `cb` returns false. `end` must not exceed the size of the
+ * log. Returns as store_read() does, but ERR_AGAIN only if *next is unchanged. */
+int store_search_account(struct store *s, uint64_t account, uint64_t *next, uint64_t end,
+			 bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e);
+
 /* Returns the last inbox sequence number of `key`, or 0 if it has no records. Reads no segment. */
 uint64_t store_key_last(struct store *s, uint64_t key);
 

@@ -29,6 +29,14 @@ def xxh3(data):
     return _xxhash.XXH3_64bits(bytes(data), len(data))
 
 
+def index_tag(r):
+    if r.kind == 5:     # a trim
+        return 2
+    if not r.sender or r.flags & msglog.HAS_SOURCE:
+        return 0
+    return ((r.sender ^ r.sender >> 31) << 1 | 1) & 0xffffffff
+
+
 def with_checksum(data):
     return bytes(data) + struct.pack("<Q", xxh3(data))
 
@@ -158,10 +166,11 @@ class BackupLog(Log):
             for r in records:
                 if r.n:
                     inboxes.setdefault(r.key, {}).setdefault(i, []).append(r.n)
-        data = b"QUIPUIX1" + struct.pack("<IIQQII", 1, self.shard, base, end, len(frames),
+        data = b"QUIPUIX1" + struct.pack("<IIQQII", 2, self.shard, base, end, len(frames),
                                          len(inboxes))
         data += b"".join(struct.pack("<QII", offset, at, len(records))
                          for offset, at, records in frames)
+        data += b"".join(struct.pack("<I", index_tag(r)) for *_, records in frames for r in records)
         for key, by_frame in sorted(inboxes.items()):
             numbers = [n for ns in by_frame.values() for n in ns]
             data += struct.pack("<4QQ", key, numbers[0], numbers[-1],

@@ -111,7 +111,7 @@ static void make_record(uint64_t i)
 	r->offset = i;
 	r->lamport = 10 + i * 3 + rand_below(&fx->rand, 3);
 	r->time_ms = 1000 + i / 7;
-	r->sender = rand_u64(&fx->rand);
+	r->sender = i % 3 ? rand_u64(&fx->rand) : 1 + rand_u64(&fx->rand) % (2 * KEYS);
 	r->device = (uint32_t)rand_u64(&fx->rand);
 	r->seq = i;
 	rand_fill(&fx->rand, r->mid, 16);
@@ -208,6 +208,37 @@ static bool check_record(void *arg, const struct record *r)
 	return true;
 }
 
+static bool belongs_to_account(const struct record *r, uint64_t account)
+{
+	return (r->key == account && r->n) ||
+	       (r->sender == account && !(r->flags & RECORD_HAS_SOURCE));
+}
+
+/* Also ends some requests early, so that the search resumes within a frame. */
+static bool on_account_record(void *arg, const struct record *r)
+{
+	(void)arg;
+	while (fx->next < fx->n && !belongs_to_account(&fx->recs[fx->next], fx->key))
+		fx->next++;
+	assert_int_equal(r->offset, fx->next++);
+	return r->offset % 5;
+}
+
+static void check_account_search(uint64_t account, uint64_t end)
+{
+	struct err e;
+
+	fx->key = account;
+	fx->next = 0;
+	for (uint64_t next = 0; next < end;)
+		assert_int_equal(store_search_account(fx->store, account, &next, end,
+						      on_account_record, NULL, &e),
+				 0);
+	assert_true(fx->next <= end);
+	for (; fx->next < end; fx->next++)
+		assert_false(belongs_to_account(&fx->recs[fx->next], account));
+}
+
 static void check_all(void)
 {
 	uint64_t k, oldest, from;
@@ -243,6 +274,8 @@ static void check_all(void)
 				 0);
 		assert_int_equal(fx->got, fx->last[k]);
 	}
+	for (uint64_t account = 1; account <= 2 * KEYS; account += 7)
+		check_account_search(account, fx->n - fx->n % account);
 }
 
 static void test_reads_and_merkle_root_match_model(void **state)
@@ -313,6 +346,22 @@ static bool count_record(void *arg, const struct record *r)
 {
 	(void)r;
 	return ++*(uint64_t *)arg;
+}
+
+static void test_search_reads_no_frame_without_the_account(void **state)
+{
+	uint64_t cost, found = 0;
+	struct err e;
+
+	(void)state;
+	append_random_records(3000);
+	cost = store_read_cost(fx->store);
+	for (uint64_t next = 0; next < fx->n;)
+		assert_int_equal(store_search_account(fx->store, 1000, &next, fx->n, count_record,
+						      &found, &e),
+				 0);
+	assert_int_equal(found, 0);
+	assert_int_equal(store_read_cost(fx->store) - cost, fx->n * sizeof(uint32_t));
 }
 
 static void test_segment_corruption_is_reported_with_location(void **state)
@@ -592,6 +641,8 @@ int main(void)
 		cmocka_unit_test(test_extending_a_tree_equals_adding_each_leaf),
 		cmocka_unit_test_setup_teardown(test_reads_and_merkle_root_match_model, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(test_search_reads_no_frame_without_the_account,
+						setup, teardown),
 		cmocka_unit_test_setup_teardown(test_replay_after_reopen_gives_same_state, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(test_lost_index_files_are_rebuilt, setup, teardown),
