@@ -100,7 +100,8 @@ sources = $(filter-out client/web/%,$(wildcard $(1)/*.c $(1)/*/*.c $(1)/*/*/*.c)
 objects = $(patsubst %.c,$(2)/obj/%.o,$(1))
 
 # libtools.a has the code that programs share, and the parts of programs that tests link.
-TOOLS := $(foreach d,lib backup quipu-audit/reader,$(call sources,tools/$(d))) \
+TOOLS := $(foreach d,lib backup quipu-audit/reader quipu-audit/person,$(call sources,tools/$(d))) \
+	tools/quipu-audit/sentence.c \
 	tools/quipud/service_list.c tools/quipu-image/blurhash.c tools/quipu-video/xiph.c
 
 # ---- Flags -------------------------------------------------------------------------------

@@ -187,7 +187,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 	rest_add_contacts(g->http, g->session_env.auto_accept);
 	rest_add_discovery(g->http, &g->registration);
 	rest_add_server_info(g->http, &g->registration);
-	rest_add_audit(g->http);
+	rest_add_audit(g->http, &g->registration);
 	rest_add_message_proof(g->http);
 	rest_add_transparency(g->http, &g->registration);
 	return rest_add_calls(g->http, g->conf, e);
@@ -321,6 +321,11 @@ struct router *gateway_router(struct gateway *g)
 struct auditor_gate *gateway_auditors(struct gateway *g)
 {
 	return g->auditors;
+}
+
+const struct verification_key *gateway_number_key(const struct gateway *g)
+{
+	return g->registration.key;
 }
 
 const struct token_keys *gateway_token_keys(const struct gateway *g)

@@ -78,6 +78,8 @@ struct gateway_info gateway_info(const struct gateway *g);
 bool gateway_cert_covers(const struct gateway *g, const char *host);
 /* Returns the token keys, which are valid until the next gateway_set_credentials(). */
 const struct token_keys *gateway_token_keys(const struct gateway *g);
+/* Returns the key of phone numbers, or NULL if registration is disabled. */
+const struct verification_key *gateway_number_key(const struct gateway *g);
 /* Return the resources and the admission policy that other listeners share with the gateway. */
 struct io_context *gateway_io(struct gateway *g);
 struct admit *gateway_admit(struct gateway *g);

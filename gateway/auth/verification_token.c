@@ -85,6 +85,14 @@ static void derive_number_tag(const struct verification_key *k, struct verificat
 	sodium_memzero(out, sizeof out);
 }
 
+void verification_number_tag(const struct verification_key *k, uint64_t digits, uint8_t tag[16])
+{
+	struct verification_token t = { .digits = digits };
+
+	derive_number_tag(k, &t);
+	memcpy(tag, t.tag, sizeof t.tag);
+}
+
 void verification_token_create(const struct verification_key *k, uint64_t digits, uint64_t now_s,
 			       struct rand *rand, char out[VERIFICATION_TOKEN_LEN + 1])
 {

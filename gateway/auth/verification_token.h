@@ -37,6 +37,9 @@ int verification_key_open(struct verification_key **out, const char *path, bool 
 /* Wipes and frees the key. Accepts NULL. */
 void verification_key_free(struct verification_key *k);
 
+/* Computes the tag of a phone number. */
+void verification_number_tag(const struct verification_key *k, uint64_t digits, uint8_t tag[16]);
+
 /* Writes a NUL-terminated token for a phone number. now_s is the Unix time. */
 void verification_token_create(const struct verification_key *k, uint64_t digits, uint64_t now_s,
 			       struct rand *rand, char out[VERIFICATION_TOKEN_LEN + 1]);

@@ -396,6 +396,17 @@ routes:
     query: {from: u53, size: u53}
     query_example: {size: 1}
     type: application/octet-stream
+  GET /v1/audit/{shard}/accounts/{account}:
+    summary: Search a shard for the records of one account
+    query: {from: u53, size: u53, permanent: u32}
+    query_example: {size: 1}
+    type: application/octet-stream
+  POST /v1/audit/number:
+    summary: Find the account that has a phone number
+    retry: Changes nothing
+    body: {number: text}
+    example: {number: $number}
+    response: {"account?": id}
   GET /v1/audit/{shard}/hashes:
     summary: Get the hashes of consecutive subtrees of 2^level records
     query: {level: u32, from: u53, count: u32, node: u32}

@@ -32,7 +32,7 @@ void rest_add_devices(struct http *h, struct rand *rand);
 void rest_add_keys(struct http *h);
 void rest_add_groups(struct http *h);
 void rest_add_transparency(struct http *h, struct registration *registration);
-void rest_add_audit(struct http *h);
+void rest_add_audit(struct http *h, const struct registration *registration);
 void rest_add_message_proof(struct http *h);
 /* Fails if the settings of the TURN servers are invalid. */
 int rest_add_calls(struct http *h, const struct conf *conf, struct err *e);

@@ -1,8 +1,11 @@
 /* Encodes and decodes the heads and pages that auditors download. */
 #include "services/audit/audit.h"
+#include "base/codec/json_writer.h"
 #include "base/proto/msglog.h"
 #include "log/segment/frame.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 void audit_put_note(struct buf *out, struct cursor note)
@@ -90,4 +93,49 @@ int audit_page_next(struct audit_page *page, struct record *r)
 		return ERR_FORMAT;
 	r->offset = page->first + page->n_read++;
 	return 1;
+}
+
+/* The payload is compact JSON, in which a string cannot contain an unescaped quotation mark. A
+ * search for the encoded field is therefore enough, and is much faster than parsing. */
+static bool action_has_field(const struct record *r, const char *name, const char *value)
+{
+	struct buf object = BUF_INIT;
+	struct json_writer w = json_writer_open(&object);
+	bool found;
+
+	json_put_string(&w, name, value);
+	/* The object is not closed, and its opening brace is skipped. */
+	found = r->payload_len &&
+		memmem(r->payload, r->payload_len, object.data + 1, object.len - 1);
+	buf_release(&object);
+	return found;
+}
+
+static bool action_concerns_account(const struct record *r, uint64_t account)
+{
+	char id[17];
+
+	snprintf(id, sizeof id, "%016" PRIx64, account);
+	return action_has_field(r, "target", id) || action_has_field(r, "action", "failure");
+}
+
+bool audit_concerns_account(const struct record *r, uint64_t account)
+{
+	if (r->kind == RECORD_OPERATOR)
+		return action_concerns_account(r, account);
+	if (record_is_permanent(r->kind))
+		return r->key == account;
+	return r->kind == RECORD_TRIM || (r->key == account && r->n) ||
+	       (r->sender == account && !(r->flags & RECORD_HAS_SOURCE));
+}
+
+void audit_put_without_payload(struct buf *out, const struct record *r)
+{
+	uint8_t hash[SHA256_LEN];
+	struct record bare = *r;
+
+	record_content_hash(r, hash);
+	bare.flags |= RECORD_REDACTED;
+	bare.content_hash = hash;
+	record_encode(out, &bare);
 }

@@ -60,6 +60,16 @@ int audit_page_get(struct audit_page *page, const void *p, size_t n, struct err 
  * page. record_leaf_hash() computes its leaf. */
 int audit_page_next(struct audit_page *page, struct record *r);
 
+/* Returns true if a report on the account may need a record:
+ *
+ *   - a record in its inbox, or an original that it has sent;
+ *   - a hold on it, a step of its erasure, or an operator's action whose target it is;
+ *   - any failure of an operator's action, which names only the action's ID;
+ *   - any RECORD_TRIM, which dates the deleted records. */
+bool audit_concerns_account(const struct record *r, uint64_t account);
+/* Like record_encode(), but replaces the nonce and the payload by their hash. */
+void audit_put_without_payload(struct buf *out, const struct record *r);
+
 struct service_ops;
 extern const struct service_ops audit_service;
 

@@ -5,6 +5,7 @@
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "consensus/fsm/permanent.h"
+#include "log/segment/frame.h"
 #include "services/audit/audit.h"
 #include "services/events.h"
 #include "services/service.h"
@@ -13,7 +14,7 @@
 
 #define SIGNERS_KEY_LEN 9
 #define ATTESTED_KEY_LEN 5
-#define PERMANENT_PAGES_MAX 128
+#define WALK_PAGES_MAX 128
 
 /* ---- Rows -------------------------------------------------------------------------------- */
 
@@ -346,47 +347,116 @@ OP_HANDLER(audit_read_records)
 }
 
 /* The records that a walk has found: offset u64, record with a varint length. */
-struct permanent_walk {
+struct record_walk {
 	uint64_t end;
 	struct buf found;
 	unsigned n;
 };
 
-static bool collect_permanent(void *arg, uint64_t offset, struct bytes record)
+static bool collect_record(void *arg, uint64_t offset, struct bytes record)
 {
-	struct permanent_walk *w = arg;
+	struct record_walk *w = arg;
 
 	if (offset >= w->end)
 		return false;
 	buf_u64(&w->found, offset);
 	buf_lv(&w->found, record.data, record.len);
-	return ++w->n < PERMANENT_PAGES_MAX && w->found.len < AUDIT_PAGE_BYTES_MAX / 2;
+	return ++w->n < WALK_PAGES_MAX && w->found.len < AUDIT_PAGE_BYTES_MAX / 2;
 }
 
-OP_HANDLER(audit_read_permanent)
+/* Returns a page for each record that a walk has found, and releases them. */
+static int finish_walk(struct fsm *m, struct op_context *ctx, struct record_walk *w, int rv,
+		       struct bytes *pages)
 {
 	struct tree_reader tree = store_tree_reader(m->store);
-	struct permanent_walk walk = { .end = req->size };
 	struct buf page = BUF_INIT;
-	struct cursor in;
-	int rv;
 
-	res->log = log_bounds(m);
-	if (req->size > log_size(m))
-		return ST_NOT_FOUND;
-	rv = permanent_read(m, req->from, collect_permanent, &walk, ctx->err);
-	for (in = cursor_of(walk.found.data, walk.found.len); cursor_left(&in);) {
+	for (struct cursor in = cursor_of(w->found.data, w->found.len); cursor_left(&in);) {
 		uint64_t offset = cursor_u64(&in);
 		size_t len;
 		const uint8_t *record = cursor_lv(&in, SIZE_MAX, &len);
 
 		buf_clear(&page);
-		audit_page_put_record(&page, offset, bytes_of(record, len), req->size, &tree);
+		audit_page_put_record(&page, offset, bytes_of(record, len), w->end, &tree);
 		buf_lv(&ctx->scratch, page.data, page.len);
 	}
 	buf_release(&page);
-	buf_release(&walk.found);
-	return rv ? rv : finish_read(&tree, ctx, &res->pages);
+	buf_release(&w->found);
+	return rv ? rv : finish_read(&tree, ctx, pages);
+}
+
+OP_HANDLER(audit_read_permanent)
+{
+	struct record_walk walk = { .end = req->size };
+
+	res->log = log_bounds(m);
+	if (req->size > log_size(m))
+		return ST_NOT_FOUND;
+	return finish_walk(m, ctx, &walk,
+			   permanent_read(m, req->from, collect_record, &walk, ctx->err),
+			   &res->pages);
+}
+
+struct account_walk {
+	struct record_walk walk;
+	uint64_t account, next, cost;
+};
+
+static bool search_permanent(void *arg, uint64_t offset, struct bytes record)
+{
+	struct cursor in = cursor_of(record.data, record.len);
+	struct account_walk *w = arg;
+	struct record r;
+	bool more = true;
+
+	if (offset >= w->walk.end)
+		return false;
+	if (!record_decode(&r, &in) && audit_concerns_account(&r, w->account))
+		more = collect_record(&w->walk, offset, record);
+	w->cost += record.len;
+	if (more && w->cost < STORE_READ_COST_MAX)
+		return true;
+	w->next = offset + 1;
+	return false;
+}
+
+static bool search_retained(void *arg, const struct record *r)
+{
+	struct buf record = BUF_INIT;
+	bool more;
+
+	if (record_is_permanent(r->kind))
+		return true;
+	if (r->kind == RECORD_MESSAGE || r->kind == RECORD_RECEIPT)
+		audit_put_without_payload(&record, r);
+	else
+		record_encode(&record, r);
+	more = collect_record(arg, r->offset, buf_bytes(&record));
+	buf_release(&record);
+	return more;
+}
+
+OP_HANDLER(audit_search_account)
+{
+	struct account_walk w = { .walk.end = req->size,
+				  .account = req->account,
+				  .next = req->size };
+	uint64_t cost_before = store_read_cost(m->store);
+	int rv;
+
+	res->log = log_bounds(m);
+	if (req->size > log_size(m))
+		return ST_NOT_FOUND;
+	if (req->permanent) {
+		rv = permanent_read(m, req->from, search_permanent, &w, ctx->err);
+	} else {
+		w.next = min_u64(max_u64(req->from, res->log.start), req->size);
+		rv = store_search_account(m->store, req->account, &w.next, req->size,
+					  search_retained, &w.walk, ctx->err);
+	}
+	res->next = w.next;
+	res->cost = w.cost + store_read_cost(m->store) - cost_before;
+	return finish_walk(m, ctx, &w.walk, rv, &res->pages);
 }
 
 OP_HANDLER(audit_read_hashes)

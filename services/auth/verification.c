@@ -206,6 +206,14 @@ OP_HANDLER(auth_release_number)
 	return ST_OK;
 }
 
+OP_HANDLER(auth_find_number)
+{
+	const struct number_row *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
+
+	res->account = number ? number->account : 0;
+	return res->account ? ST_OK : ST_NOT_FOUND;
+}
+
 OP_HANDLER(auth_replay_number)
 {
 	const struct auth_registration *r = &req->registration;

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import json
 import statistics
 import subprocess
 import sys
@@ -12,11 +13,15 @@ from bench.common.cluster import Cluster
 from bench.common.options import make_parser
 from bench.common.results import Results, interleave, parse_report, print_report
 from bench.common.workspace import DIR, background, log, run, started
+from support.api.device import Device, hex_id
+from support.api.traffic import RestSender
+from support.server import Admin
 
 SEND_RATE = 1000
 SHARDS = 64
 SIGN_OFTEN = "50ms"
 POLL_S = 0.02
+PERSON_MESSAGES = 1000
 
 
 @contextlib.contextmanager
@@ -42,7 +47,7 @@ def peak_rss_mib(pid):
 
 def read_rates(readers):
     run(*readers.replay, "--since=0s")     # waits for the checkpoints of the last records
-    records = sum(shard["end"] - shard["start"] for shard in readers.shards())
+    records = count_records(readers)
     figures = {"records": records}
     for name, command in ("replay", readers.replay), ("kcat", readers.kcat):
         begin, rss = time.monotonic(), 0
@@ -127,9 +132,62 @@ def measure_signing(args, results):
                  signing_cost_percent=round(100 * loss * SHARDS / checkpoints, 1))
 
 
+class Person:
+    """An account that exchanges messages with another one, through the first node."""
+
+    def __init__(self, cluster):
+        self.address = cluster.address(1)
+        admin = Admin(cluster.dir / "1/data/admin.sock")
+        devices = []
+        for _ in range(2):
+            account = admin("account-add")["id"]
+            number = admin("device-add", account=account)["device"]
+            devices.append(Device(account, number,
+                                  admin("token", account=account, device=number)["token"]))
+        self.account = hex_id(devices[0])
+        self.senders = RestSender(self, *devices), RestSender(self, *reversed(devices))
+
+
+def count_records(readers):
+    return sum(shard["end"] - shard["start"] for shard in readers.shards())
+
+
+def time_report(cluster, person):
+    begin = time.monotonic()
+    result = json.loads(run(cluster.programs / "quipu-audit", "report", person.account, "--json",
+                            "--server", f"http://{person.address}", "--trust",
+                            cluster.dir / "cluster.trust", "--credential",
+                            cluster.dir / "auditor.credential", "--save", cluster.dir / "account"))
+    if result["sent"] + result["received"] != PERSON_MESSAGES:
+        sys.exit(f"bench: the report is wrong: {result['summary']}")
+    return round(time.monotonic() - begin, 2)
+
+
+def measure_report(args):
+    """The person's messages are spread evenly over the log. The default rate limit applies."""
+    with Cluster() as cluster:
+        person, readers, sent = Person(cluster), cluster.readers(), 0
+        with background(*cluster.command("publish", "-q", "-n", 1024, "-b", 256, "-t", 3600),
+                        stdout=subprocess.DEVNULL) as publisher:
+            while sent < PERSON_MESSAGES:
+                if publisher.poll() is not None:
+                    sys.exit("bench: the publisher has stopped")
+                time.sleep(POLL_S)
+                due = min(PERSON_MESSAGES * count_records(readers) // args.records, PERSON_MESSAGES)
+                while sent < due:
+                    person.senders[sent % 2].send()
+                    sent += 1
+        first, second = time_report(cluster, person), time_report(cluster, person)
+        print_report("audit: report on one account", records=count_records(readers),
+                     messages=sent, first_s=first, repeated_s=second,
+                     bundle_kib=(cluster.dir / "account").stat().st_size // 1024)
+
+
 def main(options):
     args = make_parser("audit", __doc__, seconds=(10, "duration of each run"),
-                       rounds=(6, "runs of each case")).parse_args(options)
+                       rounds=(6, "runs of each case"),
+                       records=(10_000_000, "size of the log for the report on one account")
+                       ).parse_args(options)
     results = Results(f"{DIR}.audit.jsonl")
     with Cluster("audit.read_rate=0") as cluster:
         publish_rate(cluster, 2 * args.seconds)
@@ -140,3 +198,4 @@ def main(options):
         cluster.edit_config("read_rate = 0", "")
         measure_latency(cluster, args, results)
     measure_signing(args, results)
+    measure_report(args)

@@ -9,6 +9,7 @@
 #include "tools/lib/display.h"
 #include "tools/quipu-audit/format.h"
 #include "tools/quipu-audit/reader/missing_payloads.h"
+#include "tools/quipu-audit/sentence.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -157,16 +158,9 @@ static void put_json(struct buf *out, const json_t *value)
 	free(text);
 }
 
-static json_t *parse_action(const struct record *r)
-{
-	if (r->kind != RECORD_OPERATOR || !r->payload_len)
-		return NULL;
-	return json_loadb((const char *)r->payload, r->payload_len, JSON_REJECT_DUPLICATES, NULL);
-}
-
 static void describe_action(struct buf *out, const struct record *r)
 {
-	json_t *o = parse_action(r), *value;
+	json_t *o = action_parse(r), *value;
 	const char *action = json_string_value(json_object_get(o, "action"));
 	const char *actor = json_string_value(json_object_get(o, "actor")), *key;
 
@@ -252,7 +246,7 @@ static void end_fields(struct buf *out, const char *p)
 static void put_jsonl(struct formatter *f, struct buf *out, uint32_t shard, const struct record *r)
 {
 	char *p = (char *)buf_reserve(out, LINE_FIELDS_MAX);
-	json_t *action = parse_action(r);
+	json_t *action = action_parse(r);
 
 	p = put_number(PUT_LITERAL(p, "{\"shard\":"), shard);
 	p = put_number(PUT_LITERAL(p, ",\"offset\":"), r->offset);

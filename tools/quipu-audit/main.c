@@ -192,6 +192,20 @@ static const struct cli_option options[] = {
 	  "Save the signer sets that the proof needs in DIR. Without a source, read them "
 	  "from there.",
 	  CLI_STRING(struct tool, proof.signers_dir) },
+	{ "since", 0, "TIME", "The start of the period. TIME is as for replay.",
+	  .id = "report-since", CLI_CUSTOM(set_since) },
+	{ "until", 0, "TIME", "The end of the period, which is exclusive.", .id = "report-until",
+	  CLI_CUSTOM(set_until) },
+	{ "all", 0, NULL,
+	  "Also list receipts, keys, edits, reactions, call signals and other control records.",
+	  CLI_FLAG(struct tool, report.all) },
+	{ "scan", 0, NULL,
+	  "Read every record of the cluster instead of relying on its index. A backup or bundle is "
+	  "always read in this way.",
+	  CLI_FLAG(struct tool, report.scan) },
+	{ "save", 0, "FILE",
+	  "Also write an account bundle, from which check-report reproduces the report.",
+	  CLI_STRING(struct tool, report.save) },
 	{ "json", 0, NULL, "Print the result as one line of JSON.", CLI_FLAG(struct tool, json) },
 	{ "quiet", 'q', NULL, "Print neither a progress bar nor a summary.",
 	  CLI_FLAG(struct tool, quiet) },
@@ -240,6 +254,22 @@ static const struct cli_command commands[] = {
 		  "and no payload is left in the account's inbox, prints what was destroyed and when, "
 		  "and what remains. Otherwise the exit status is 6.",
 	  .example = "quipu-audit certify 1f0c6a52d93be470 --bundle log.bundle -t trust.txt" },
+	{ "report", "ACCOUNT|+NUMBER", "Report what an account sent and received", RUN(cmd_report),
+	  .options = SOURCE_OPTIONS " report-since report-until all scan save report json",
+	  .description =
+		  "Lists each message of the period once, the account's devices and groups, and "
+		  "what operators did to the account. Every listed record is verified, and the "
+		  "report states how far it is proven to be complete. A phone number selects the "
+		  "account that has it now, and requires --server.\n"
+		  "The exit status is 5 if retention has deleted records that may be from the "
+		  "period.",
+	  .example = "quipu-audit report +12025550142 -s https://chat.example.org -c auditor.cred "
+		     "-t trust.txt --since 2030-03-01 --until 2030-04-01 --save march.account" },
+	{ "check-report", "FILE", "Verify an account bundle and print its report",
+	  RUN(cmd_check_report), .options = "trust report json",
+	  .description = "FILE comes from `quipu-audit report --save`. The command needs only the "
+			 "trust file, and has the output and the exit status of that run.",
+	  .example = "quipu-audit check-report march.account -t trust.txt --report march.html" },
 	{ "export", "FILE", "Write a bundle that can be verified offline", RUN(cmd_export),
 	  .options = SOURCE_OPTIONS " shard period-since export-state accept-epoch quiet",
 	  .description =

@@ -46,6 +46,11 @@ struct proof_options {
 	const char *message_id, *signers_dir;
 };
 
+struct report_options {
+	const char *save; /* a path, or NULL */
+	bool all, scan;
+};
+
 struct tool {
 	/* The command line. */
 	int argc;
@@ -58,6 +63,7 @@ struct tool {
 	struct replay_options replay;
 	struct verify_options verify;
 	struct proof_options proof;
+	struct report_options report;
 	bool public_only; /* The command reads no records, so --server needs no credential. */
 
 	/* Set by tool_open(). */
@@ -121,6 +127,8 @@ int cmd_certify(struct tool *t);
 int cmd_export(struct tool *t);
 int cmd_prove(struct tool *t);
 int cmd_check_proof(struct tool *t);
+int cmd_report(struct tool *t);
+int cmd_check_report(struct tool *t);
 int cmd_keys(struct tool *t);
 
 #endif

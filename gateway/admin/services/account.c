@@ -1,8 +1,11 @@
 /* Admin commands that create accounts, add and remove their devices, and issue access tokens. */
+#include "base/proto/phone_number.h"
 #include "gateway/admin/commands.h"
 #include "gateway/auth/token.h"
+#include "gateway/auth/verification_token.h"
 #include "gateway/gateway.h"
 #include "services/account/account.h"
+#include "services/auth/auth.h"
 
 struct account_request {
 	uint32_t device;   /* of r->account, or 0 */
@@ -158,9 +161,41 @@ static void on_account_read(void *arg, const struct account_get_response *res)
 	admin_ok(r, o);
 }
 
+static void on_number_found(void *arg, const struct auth_find_number_response *res)
+{
+	struct admin_req *r = arg;
+
+	r->account = res->account;
+	if (res->status == ST_NOT_FOUND)
+		admin_fail(r, "not-found", "no account has this phone number");
+	else if (!admin_failed(r, res->status))
+		query_account(r, on_account_read);
+}
+
+static void find_number(struct admin_req *r, const char *text)
+{
+	const struct verification_key *key = gateway_number_key(r->env->gateway);
+	struct auth_find_number_request req;
+	struct phone_number number;
+	const char *cause = !key ? "registration by phone number is disabled on this node" :
+			    text ? phone_number_parse(&number, text) :
+				   "it is not a string";
+
+	if (cause) {
+		admin_fail(r, "bad-request", "cannot look up the phone number: %s", cause);
+		return;
+	}
+	verification_number_tag(key, number.digits, req.tag);
+	admin_call(r, ROUTER_BY_KEY, auth_find_number(&req, on_number_found));
+}
+
 void admin_account(struct admin_req *r)
 {
-	if (admin_require_account(r))
+	const json_t *number = json_object_get(r->in, "number");
+
+	if (number)
+		find_number(r, json_string_value(number));
+	else if (admin_require_account(r))
 		query_account(r, on_account_read);
 }
 

@@ -11,6 +11,7 @@
 #include "gateway/routing/audit_survey.h"
 #include "log/segment/frame.h"
 #include "services/audit/consumer_offsets.h"
+#include "services/auth/auth.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -25,6 +26,13 @@
 /* A restore replaces the end of a log, so tiles are not immutable and cannot be cached for long. */
 #define TILE_MAX_AGE_S 60
 #define SURVEY_BYTES_PER_SHARD 1024 /* charged to the auditor */
+/* Searching a byte costs far less than sending it. */
+#define SEARCH_BYTES_PER_CHARGED_BYTE 32
+
+struct audit_context {
+	struct map open_requests; /* first, because audit_admission.c takes the context as a map */
+	const struct registration *registration;
+};
 
 struct shard_reader {
 	uint32_t shard;
@@ -300,6 +308,34 @@ static void get_permanent(struct http_req *r)
 		call_shard(r, audit_read_permanent(&req, on_permanent));
 }
 
+/* The response starts with the shard's first readable offset, and the next offset to search. */
+static void on_search(void *arg, const struct audit_search_account_response *res)
+{
+	struct http_req *r = arg;
+
+	if (!query_succeeded(r, res->status, &res->log,
+			     res->pages.len + res->cost / SEARCH_BYTES_PER_CHARGED_BYTE))
+		return;
+	buf_u64(&r->reply, res->log.start);
+	buf_u64(&r->reply, res->next);
+	buf_put(&r->reply, res->pages.data, res->pages.len);
+	http_reply(r, 200, TYPE_BINARY);
+}
+
+static void get_account_records(struct http_req *r)
+{
+	struct audit_search_account_request req = { 0 };
+	uint64_t permanent;
+
+	if (!parse_shard(r, NULL) || !rest_parse_account(r, &req.account) ||
+	    !parse_param(r, "from", 0, NUMBER_MAX, &req.from) ||
+	    !parse_param(r, "size", 1, NUMBER_MAX, &req.size) ||
+	    !parse_param(r, "permanent", 0, 1, &permanent))
+		return;
+	req.permanent = permanent;
+	call_shard(r, audit_search_account(&req, on_search));
+}
+
 static void get_hashes(struct http_req *r)
 {
 	struct audit_read_hashes_request req = { 0 };
@@ -424,6 +460,44 @@ static void put_consumer(struct http_req *r)
 	call_shard(r, consumer_commit_offset(&commit, NULL));
 }
 
+/* ---- Phone numbers ----------------------------------------------------------------------- */
+
+static void on_number_found(void *arg, const struct auth_find_number_response *res)
+{
+	struct http_req *r = arg;
+	struct json_writer *w;
+
+	if (res->status != ST_NOT_FOUND && rest_failed(r, res->status))
+		return;
+	w = http_begin_json(r);
+	if (!res->status)
+		json_put_id(w, "account", res->account);
+	http_reply_json(r, 200);
+}
+
+/* The number is in the body, because proxies log URLs. */
+static void post_number(struct http_req *r)
+{
+	const struct registration *reg = ((struct audit_context *)r->context)->registration;
+	struct auth_find_number_request req;
+	struct phone_number number;
+	const char *text, *cause;
+	json_t *body;
+
+	if (!rest_require_registration(r, reg))
+		return;
+	rest_audit_charge(r, 0);
+	body = rest_parse_body(r);
+	text = body ? rest_get_string(r, body, "number", PHONE_INPUT_MAX, true) : NULL;
+	if (text && (cause = phone_number_parse(&number, text))) {
+		rest_bad_request(r, cause);
+	} else if (text) {
+		verification_number_tag(reg->key, number.digits, req.tag);
+		rest_call(r, auth_find_number(&req, on_number_found));
+	}
+	json_decref(body);
+}
+
 /* ---- Surveys of all shards --------------------------------------------------------------- */
 
 static void reply_with_bounds(struct audit_survey *s)
@@ -532,6 +606,9 @@ static void get_trust(struct http_req *r)
 static const struct http_route routes[] = {
 	{ "GET", "/v1/audit/{}/records", get_records, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
 	{ "GET", "/v1/audit/{}/permanent", get_permanent, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
+	{ "GET", "/v1/audit/{}/accounts/{}", get_account_records, HTTP_AUTH_AUDITOR,
+	  HTTP_BODY_NONE },
+	{ "POST", "/v1/audit/number", post_number, HTTP_AUTH_AUDITOR, HTTP_BODY_SMALL },
 	{ "GET", "/v1/audit/{}/hashes", get_hashes, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
 	{ "GET", "/v1/audit/{}/offset", get_offset, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
 	{ "GET", "/v1/audit/{}/tile/entries/{*}", get_entries, HTTP_AUTH_AUDITOR, HTTP_BODY_NONE },
@@ -553,13 +630,18 @@ static const struct http_route routes[] = {
 	{ 0 },
 };
 
-static void free_open_requests(void *map)
+static void free_context(void *arg)
 {
-	map_release(map);
-	free(map);
+	struct audit_context *context = arg;
+
+	map_release(&context->open_requests);
+	free(context);
 }
 
-void rest_add_audit(struct http *h)
+void rest_add_audit(struct http *h, const struct registration *registration)
 {
-	http_add_routes(h, routes, xcalloc(1, sizeof(struct map)), free_open_requests);
+	struct audit_context *context = xcalloc(1, sizeof *context);
+
+	context->registration = registration;
+	http_add_routes(h, routes, context, free_context);
 }

@@ -75,6 +75,7 @@ struct audit_request {
 		AUDIT_Q_CONSISTENCY,
 		AUDIT_Q_FIND_TIME,
 		AUDIT_Q_PERMANENT,
+		AUDIT_Q_ACCOUNT, /* Live sources only; see docs/reference/audit-api.md. */
 	} op;
 	uint64_t from; /* where the read starts: a version, an offset, a subtree or a time */
 	uint64_t size; /* of the tree to which a proof refers */
@@ -82,6 +83,8 @@ struct audit_request {
 	uint8_t level;
 	uint16_t
 		node; /* whose replica a live source reads records and hashes from; 0: the leader */
+	uint64_t account;
+	bool permanent; /* AUDIT_Q_ACCOUNT searches the permanent records, and not the others. */
 };
 
 /* Replaces `out` with the response to a query. The response to
@@ -109,6 +112,9 @@ void source_begin_pass(struct source *s);
 /* Commits the offset of a consumer group, which holds retention back. Live sources only. */
 int source_commit(struct source *s, uint32_t shard, const char *group, uint64_t offset,
 		  struct err *e);
+
+/* Sets *account to the account that has a phone number (E.164), or to 0. Live sources only. */
+int source_find_number(struct source *s, const char *number, uint64_t *account, struct err *e);
 
 /* Verifies the checksum of a shard that is present in a bundle. This detects accidental damage to
  * the hashes and signatures that the reader did not need. Returns 0 for other sources. */

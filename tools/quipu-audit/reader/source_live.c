@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/backoff.h"
 #include "base/clock.h"
+#include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/codec/json_writer.h"
 #include "base/minmax.h"
@@ -168,6 +169,10 @@ static void query_to_request(struct request *r, uint32_t shard, const struct aud
 		break;
 	case AUDIT_Q_PERMANENT:
 		buf_printf(&b, "permanent?from=%" PRIu64, q->from);
+		break;
+	case AUDIT_Q_ACCOUNT:
+		buf_printf(&b, "accounts/%016" PRIx64 "?permanent=%d&from=%" PRIu64, q->account,
+			   q->permanent, q->from);
 		break;
 	case AUDIT_Q_HASHES:
 		buf_printf(&b, "hashes?level=%u&from=%" PRIu64, q->level, q->from);
@@ -463,6 +468,27 @@ static int live_commit(struct source *s, uint32_t shard, const char *group, uint
 	rv = send_with_retries(l, &r, &response, e);
 	buf_release(&body);
 	buf_release(&response);
+	return rv;
+}
+
+int source_find_number(struct source *s, const char *number, uint64_t *account, struct err *e)
+{
+	json_t *request = json_pack("{s:s}", "number", number);
+	char *body = json_dumps(request, 0);
+	struct request r = { .method = "POST", .body = body, .path = "number" };
+	struct buf response = BUF_INIT;
+	uint8_t id[8] = { 0 };
+	int rv = send_with_retries((struct live *)s, &r, &response, e);
+	json_t *o = rv ? NULL : json_loadb((const char *)response.data, response.len, 0, NULL);
+	const char *hex = json_string_value(json_object_get(o, "account"));
+
+	if (!rv && (!o || (hex && !hex_decode(id, sizeof id, hex))))
+		rv = invalid_response((struct live *)s, &r, e);
+	*account = get_be64(id);
+	json_decref(o);
+	buf_release(&response);
+	json_decref(request);
+	free(body);
 	return rv;
 }
 

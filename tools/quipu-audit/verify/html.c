@@ -1,8 +1,12 @@
 /* Renders the result of `quipu-audit verify` as one HTML page, which loads nothing and runs no
  * script. All text from the result passes through put_text(). */
+#include "tools/quipu-audit/verify/html.h"
+#include "base/alloc.h"
 #include "tools/lib/display.h"
 #include "tools/quipu-audit/verify/result.h"
 
+#include <libgen.h>
+#include <stdlib.h>
 #include <string.h>
 
 static const char head[] =
@@ -42,10 +46,6 @@ static const char *const always_unproved[] = {
 	"That no records follow the time up to which the log is complete.",
 };
 
-struct column {
-	const char *heading, *key, *style;
-};
-
 static void put_text(struct buf *out, const char *text)
 {
 	struct buf printable = BUF_INIT;
@@ -71,8 +71,8 @@ static void put_field(struct buf *out, const json_t *o, const char *key)
 		put_text(out, json_is_string(v) ? json_string_value(v) : "–");
 }
 
-static void put_table(struct buf *out, const char *title, const struct column *columns,
-		      const json_t *rows)
+void html_put_table(struct buf *out, const char *title, const struct column *columns,
+		    const json_t *rows)
 {
 	const struct column *c;
 	const json_t *row;
@@ -107,27 +107,27 @@ static void put_table(struct buf *out, const char *title, const struct column *c
 	buf_puts(out, "</tbody>\n</table>\n</div>\n");
 }
 
-static void put_element(struct buf *out, const char *tag, const char *text)
+void html_put_element(struct buf *out, const char *tag, const char *text)
 {
 	buf_printf(out, "<%s>", tag);
 	put_text(out, text);
 	buf_printf(out, "</%s>\n", tag);
 }
 
-static void put_verdict(struct buf *out, const json_t *result)
+/* The page goes to other people, so it omits the directories of a local path. */
+static void put_source(struct buf *out, const char *source)
 {
-	static const struct column facts[] = {
-		{ "Source", "source", "" },
-		{ "Cluster", "cluster", "" },
-		{ "Time of the audit", "time", "" },
-		{ "Complete up to", "complete_until", "" },
-		{ "Records verified", "records", "" },
-		{ "SHA-256 of the trust file", "trust_sha256", "" },
-		{ "State file", "state", "" },
-		{ 0 },
-	};
+	char *path = xstrdup(source);
+
+	put_text(out, strstr(path, "://") ? path : basename(path));
+	free(path);
+}
+
+void html_begin(struct buf *out, const json_t *result, const struct column *facts)
+{
 	const struct column *c;
 
+	buf_puts(out, head);
 	buf_puts(out, "<p class=\"verdict ");
 	put_field(out, result, "verdict");
 	buf_puts(out, "\"><strong>");
@@ -137,14 +137,31 @@ static void put_verdict(struct buf *out, const json_t *result)
 	buf_puts(out, "</p>\n<dl>\n");
 	for (c = facts; c->key; c++) {
 		buf_printf(out, "<dt>%s</dt><dd>", c->heading);
-		put_field(out, result, c->key);
+		if (!strcmp(c->style, "path"))
+			put_source(out, json_string_value(json_object_get(result, c->key)));
+		else
+			put_field(out, result, c->key);
 		buf_puts(out, "</dd>\n");
 	}
 	buf_puts(out, "</dl>\n");
 }
 
+void html_end(struct buf *out)
+{
+	buf_puts(out, "</main>\n</body>\n</html>\n");
+}
+
 void result_put_html(struct buf *out, const json_t *result)
 {
+	static const struct column facts[] = {
+		{ "Source", "source", "path" },
+		{ "Cluster", "cluster", "" },
+		{ "Time of the audit", "time", "" },
+		{ "Complete up to", "complete_until", "" },
+		{ "Records verified", "records", "" },
+		{ "SHA-256 of the trust file", "trust_sha256", "" },
+		{ 0 },
+	};
 	static const struct column findings[] = {
 		{ "Shard", "shard", "number" },	    { "Node", "node", "number" },
 		{ "Offset", "offset", "number" },   { "Before offset", "offset_end", "number" },
@@ -174,7 +191,7 @@ void result_put_html(struct buf *out, const json_t *result)
 		{ "Offset", "offset", "number" },
 		{ "Actor", "actor", "" },
 		{ "Action", "action", "" },
-		{ "Details", "details", "code" },
+		{ "Details", "details", "" },
 		{ 0 },
 	};
 	static const struct column erasures[] = {
@@ -193,22 +210,22 @@ void result_put_html(struct buf *out, const json_t *result)
 	const json_t *text;
 	size_t i;
 
-	buf_puts(out, head);
-	put_verdict(out, result);
+	html_begin(out, result, facts);
 	if (json_array_size(json_object_get(result, "findings")))
-		put_table(out, "Findings", findings, json_object_get(result, "findings"));
-	put_table(out, "Shards", shards, json_object_get(result, "shards"));
+		html_put_table(out, "Findings", findings, json_object_get(result, "findings"));
+	html_put_table(out, "Shards", shards, json_object_get(result, "shards"));
 	buf_puts(out, "<h2>What was not proved</h2>\n");
 	json_array_foreach(json_object_get(result, "notes"), i, text)
-		put_element(out, "p", json_string_value(text));
+		html_put_element(out, "p", json_string_value(text));
 	buf_puts(out, "<p>No audit of the log proves:</p>\n<ul>\n");
 	for (i = 0; i < sizeof always_unproved / sizeof *always_unproved; i++)
-		put_element(out, "li", always_unproved[i]);
+		html_put_element(out, "li", always_unproved[i]);
 	buf_puts(out, "</ul>\n");
-	put_table(out, "Erasures", erasures, json_object_get(result, "erasures"));
-	put_table(out, "Operator actions", actions, json_object_get(result, "operator_actions"));
-	put_table(out, "Signer and epoch changes", changes,
-		  json_object_get(result, "signer_changes"));
-	put_table(out, "Checkpoints", checkpoints, json_object_get(result, "shards"));
-	buf_puts(out, "</main>\n</body>\n</html>\n");
+	html_put_table(out, "Erasures", erasures, json_object_get(result, "erasures"));
+	html_put_table(out, "Operator actions", actions,
+		       json_object_get(result, "operator_actions"));
+	html_put_table(out, "Signer and epoch changes", changes,
+		       json_object_get(result, "signer_changes"));
+	html_put_table(out, "Checkpoints", checkpoints, json_object_get(result, "shards"));
+	html_end(out);
 }

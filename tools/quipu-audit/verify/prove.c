@@ -10,6 +10,7 @@
 #include "base/os/file.h"
 #include "base/proto/msglog_proof.h"
 #include "log/segment/frame.h"
+#include "tools/quipu-audit/sentence.h"
 #include "tools/quipu-audit/verify/result.h"
 #include "tools/quipu-audit/verify/trees.h"
 
@@ -311,6 +312,7 @@ static void print_record(const struct tool *t, const struct record *r,
 {
 	static const uint8_t no_mid[sizeof r->mid];
 	char mid[33], sender[17], recipient[17];
+	struct buf sentence = BUF_INIT;
 	const char *key;
 	json_t *o, *v;
 
@@ -338,12 +340,21 @@ static void print_record(const struct tool *t, const struct record *r,
 		json_object_del(o, "to");
 	if (!memcmp(r->mid, no_mid, sizeof no_mid))
 		json_object_del(o, "mid");
+	if (r->key)
+		sentence_put(&sentence, r);
+	if (r->kind == RECORD_ERASE)
+		buf_puts(&sentence, " This record does not show that its data was destroyed; "
+				    "`quipu-audit certify` checks that.");
 	if (t->json) {
 		json_dumpf(o, stdout, JSON_COMPACT);
 		putchar('\n');
 	} else {
 		puts(t->source ? "The proof is valid, and the source's checkpoint extends it." :
 				 "The proof is valid. It was not compared with the current log.");
+		if (sentence.len)
+			printf("The log records this at %s: %.*s\n",
+			       json_string_value(json_object_get(o, "time")), (int)sentence.len,
+			       (const char *)sentence.data);
 		json_object_foreach(o, key, v) {
 			if (json_is_string(v))
 				printf("%-16s %s\n", key, json_string_value(v));
@@ -351,6 +362,7 @@ static void print_record(const struct tool *t, const struct record *r,
 				printf("%-16s %lld\n", key, json_integer_value(v));
 		}
 	}
+	buf_release(&sentence);
 	json_decref(o);
 }
 

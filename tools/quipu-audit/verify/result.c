@@ -7,6 +7,7 @@
 #include "base/timestamp.h"
 #include "tools/lib/display.h"
 #include "tools/lib/table.h"
+#include "tools/quipu-audit/sentence.h"
 #include "tools/quipu-audit/verify/result.h"
 
 #include <inttypes.h>
@@ -143,18 +144,15 @@ enum verdict result_verdict(const struct audit_result *result)
 
 static void describe_action(json_t *event, const struct record *r)
 {
-	json_t *o = r->payload_len ? json_loadb((const char *)r->payload, r->payload_len, 0, NULL) :
-				     NULL;
-	char *details;
+	struct buf details = BUF_INIT;
+	json_t *o = action_parse(r);
 
 	json_object_set_new(event, "actor", text("%s", get_text(o, "actor")));
 	json_object_set_new(event, "action", text("%s", get_text(o, "action")));
-	json_object_del(o, "actor");
-	json_object_del(o, "action");
-	details = json_dumps(o, 0);
+	sentence_put(&details, r);
 	json_object_set_new(event, "details",
-			    text("%s", details ? details : "the payload is deleted or malformed"));
-	free(details);
+			    text("%.*s", (int)details.len, (const char *)details.data));
+	buf_release(&details);
 	json_decref(o);
 }
 

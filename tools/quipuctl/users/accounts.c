@@ -1,4 +1,5 @@
 /* The quipuctl commands that manage accounts, devices and tokens. */
+#include "base/proto/phone_number.h"
 #include "base/timestamp.h"
 #include "gateway/auth/token.h"
 #include "tools/lib/table.h"
@@ -16,17 +17,23 @@ static struct options {
 
 static int ctl_account_show(struct ctl *c)
 {
+	struct phone_number number;
+	const char *cause;
 	struct table t;
 	json_t *o, *d;
 	uint64_t id;
 	size_t i;
 	int rv;
 
-	if (!ctl_parse_account(c->args[0], &id))
+	if (*c->args[0] == '+' && (cause = phone_number_parse(&number, c->args[0])))
+		return cli_usage_error("invalid phone number \"%s\": %s", c->args[0], cause);
+	if (*c->args[0] == '+')
+		o = json_pack("{s:s,s:s}", "command", "account", "number", number.e164);
+	else if (ctl_parse_account(c->args[0], &id))
+		o = json_pack("{s:s,s:o}", "command", "account", "account", ctl_account_json(id));
+	else
 		return CTL_USAGE;
-	rv = ctl_call(c,
-		      json_pack("{s:s,s:o}", "command", "account", "account", ctl_account_json(id)),
-		      &o);
+	rv = ctl_call(c, o, &o);
 	if (rv)
 		return rv;
 	if (c->json)
@@ -247,10 +254,11 @@ static const struct cli_command command_table[] = {
 	{ "account add", "[ID]", "Create an account and print its ID", RUN(ctl_account_add),
 	  .description = "ID consists of 16 hexadecimal digits and is random by default.",
 	  .example = "quipuctl account add" },
-	{ "account show", "ACCOUNT", "Show an account's shard, inbox range and devices",
+	{ "account show", "ACCOUNT|+NUMBER", "Show an account's shard, inbox range and devices",
 	  RUN(ctl_account_show),
 	  .description = "The records in an inbox are numbered from 1. \"oldest\" and \"end\" "
-			 "delimit those that are still stored.\n" ABOUT_ACCOUNT,
+			 "delimit those that are still stored. A phone number selects the "
+			 "account that has it now.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl account show 1f0c6a52d93be470" },
 	{ "account hold", "ACCOUNT on|off", "Place or release a legal hold on an account",
 	  RUN(ctl_account_hold), .options = "name",
