@@ -3407,6 +3407,134 @@ paths:
           $ref: '#/components/responses/draining-or-unavailable-limited'
         '431':
           description: The request header is too large
+  /v1/audit/{shard}/accounts/{account}:
+    get:
+      summary: Search a shard for the records of one account
+      operationId: getAuditShardAccountsAccount
+      security:
+      - auditor: []
+      parameters:
+      - name: shard
+        in: path
+        required: true
+        schema:
+          type: integer
+        example: 0
+      - name: account
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 4f0c9a1be2d37715
+      - name: from
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+      - name: size
+        in: query
+        required: true
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        example: 1
+      - name: permanent
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/octet-stream:
+              schema:
+                type: string
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/audit/number:
+    post:
+      summary: Find the account that has a phone number
+      description: Repeating this request changes nothing.
+      operationId: postAuditNumber
+      security:
+      - auditor: []
+      parameters: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                number:
+                  type: string
+              required:
+              - number
+            example:
+              number: +46 70 123 45 67
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  account:
+                    type: string
+                    pattern: ^[0-9a-f]{16}$
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-invalid-or-token-missing-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/audit/{shard}/hashes:
     get:
       summary: Get the hashes of consecutive subtrees of 2^level records

@@ -137,7 +137,7 @@ class Person:
 
     def __init__(self, cluster):
         self.address = cluster.address(1)
-        admin = Admin(cluster.dir / "1/data/admin.sock")
+        admin = Admin(cluster.dir / "1/data")
         devices = []
         for _ in range(2):
             account = admin("account-add")["id"]
