@@ -127,6 +127,12 @@ def test_report_lists_each_message_of_the_period_once(story):
                for p in result["proven"])
 
 
+def test_inbox_that_ends_before_the_period_proves_nothing_about_it(story):
+    result = report(story, story.alice, "--since", next_instant())
+    assert result["timeline"] == [] and not any("received" in p for p in result["proven"])
+    assert "received messages is complete" in result["not_proven"][0]
+
+
 def test_report_has_devices_groups_and_operators(story):
     result, alice = story.result, hex_id(story.alice)
     (device,), (group,) = result["devices"], result["groups"]

@@ -83,6 +83,11 @@ static void state_inbox(struct statement *s, const struct record *first, const s
 
 	format_time(from, event_time_ms(first));
 	format_time(to, event_time_ms(last));
+	if (event_time_ms(last) < q->since_ms ||
+	    (!has_start && q->until_ms && event_time_ms(first) >= q->until_ms)) {
+		ADD(s->not_proven, "That the list of received messages is complete.");
+		return;
+	}
 	ADD(s->proven,
 	    "No record that the account received from %s to %s is omitted: numbers %" PRIu64
 	    " to %" PRIu64 " of its inbox are all present.",
