@@ -772,13 +772,14 @@ void retention_tick(struct node *n, uint64_t now_ms)
 		return;
 	rn->due_ms = now_ms + TICK_MS;
 	budget_fill(rn, now_ms);
+	/* Compactions come first, because there can always be another segment to scan. */
+	compaction_task_tick(n, now_ms);
+	if (node_is_halted(n))
+		return;
 	if (rn->scan)
 		advance_scan(rn->scan, now_ms);
 	else
 		scan_next_shard(n, now_ms);
-	if (node_is_halted(n))
-		return;
-	compaction_task_tick(n, now_ms);
 	/* If the budget allows another slice, do not wait for the next regular tick. */
 	if ((rn->scan || rn->compaction) && rn->tokens >= RETAIN_SLICE)
 		rn->due_ms = now_ms + 1;
