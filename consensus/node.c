@@ -48,6 +48,7 @@
 #include "consensus/shard/quiescence.h"
 #include "consensus/shard/schedule.h"
 #include "consensus/shard/shard_trace.h"
+#include "consensus/tier/tier.h"
 
 #include <stdlib.h>
 
@@ -98,6 +99,7 @@ static void create_modules(struct node *n, struct node_modules *m)
 	m->installer = installer_create(n);
 	m->snapshot_sender = snapshot_sender_create(n);
 	m->retention = retention_create(n);
+	m->tier = tier_create(n);
 	policy_distributor_start(n);
 	m->quiescence = quiescence_create(n);
 	m->subscription_server = subscription_server_create(n);

@@ -30,6 +30,7 @@
 
 #define TABLE "consensus/fsm/cmd.tbl"
 #include "base/codec/schema_define.inc"
+#include "log/tier/object.h"
 
 bool cmd_is_system(const uint8_t *p, size_t n)
 {
@@ -71,6 +72,13 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 		}
 		break;
 	case RETAIN_ROLL:
+		break;
+	case RETAIN_COLD:
+		buf_varint(out, r->end);
+		break;
+	case RETAIN_UPLOAD:
+	case RETAIN_UPLOADED:
+		buf_lv(out, r->bytes, r->bytes_len);
 		break;
 	case RETAIN_SUMMARIES:
 		buf_varint(out, r->end);
@@ -165,6 +173,13 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 		in->bad |= r->base >= r->end;
 		break;
 	case RETAIN_ROLL:
+		break;
+	case RETAIN_COLD:
+		r->end = cursor_varint_max(in, U53_MAX);
+		break;
+	case RETAIN_UPLOAD:
+	case RETAIN_UPLOADED:
+		r->bytes = cursor_lv(in, sizeof(struct tier_object), &n);
 		break;
 	case RETAIN_SUMMARIES:
 		r->end = cursor_varint_max(in, U53_MAX);

@@ -91,6 +91,9 @@ enum retain_op {
 	RETAIN_EXPIRE = 18,	   /* hides the records before `end` from inboxes, but keeps them */
 	RETAIN_DISTRIBUTED = 19,   /* records that every shard has a version of the policy */
 	RETAIN_ERASURE = 20,	   /* defers or commits an erasure (consensus/fsm/erasure.h) */
+	RETAIN_COLD = 21,   /* allows the segments before `end` to be uploaded (consensus/tier/) */
+	RETAIN_UPLOAD = 22, /* assigns a number to the upload of an object */
+	RETAIN_UPLOADED = 23, /* adds the verified object to the state */
 };
 
 #define RETAIN_BITS_MAX 8192u		 /* bytes in a bitmap block: 65,536 records */
@@ -102,7 +105,7 @@ struct cmd_retain {
 	uint64_t epoch;	      /* epoch of the retention policy that the scan used */
 	uint64_t newest_ms;   /* RETAIN_TRIM: the latest Unix time of the segment's records */
 	uint32_t gen, block;  /* the segment's next generation; index of the bitmap block */
-	const uint8_t *bytes; /* the bitmap block or the summaries */
+	const uint8_t *bytes; /* the bitmap block, the summaries or a struct tier_object */
 	uint32_t bytes_len;
 	uint64_t ttl_ms;	/* the new value of a policy */
 	uint64_t version;	/* DISTRIBUTED: of the policy; `epoch` is then the cluster epoch */

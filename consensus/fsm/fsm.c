@@ -284,6 +284,7 @@ void batch_header_encode(struct buf *out, const struct batch_header *h)
 	buf_varint(out, time_ms > h->expiry_ms ? time_ms - h->expiry_ms : 0);
 	buf_varint(out, h->lamport_ceiling);
 	buf_varint(out, h->count);
+	buf_varint(out, h->segment_bytes >> 10);
 	for (i = 0; i < FSM_SETTINGS; i++)
 		buf_varint(out, h->settings.value[i]);
 }
@@ -296,6 +297,7 @@ void batch_header_decode(struct batch_header *h, struct cursor *in)
 	h->expiry_ms = h->time_ms - cursor_varint_max(in, h->time_ms);
 	h->lamport_ceiling = cursor_varint_max(in, LAMPORT_CEILING_MAX);
 	h->count = (unsigned)cursor_varint_max(in, BATCH_COMMANDS_MAX);
+	h->segment_bytes = cursor_varint_max(in, STORE_SEGMENT_BYTES_MAX >> 10) << 10;
 	for (unsigned i = 0; i < FSM_SETTINGS; i++)
 		h->settings.value[i] = cursor_varint(in);
 	in->bad |= !h->level;
@@ -344,6 +346,8 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 	if (in.bad || (m->ops->validate_settings && !m->ops->validate_settings(&h.settings)))
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: invalid header",
 			       (unsigned long long)e->index);
+	if (h.segment_bytes)
+		store_set_segment_bytes(m->store, h.segment_bytes);
 	for (i = 0; i < h.count; i++) {
 		const uint8_t *nonce = cursor_bytes(&in, 16), *p;
 		size_t len;

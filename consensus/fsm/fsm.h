@@ -11,7 +11,7 @@
  *
  *   entry type u8
  *   varints: feature level, time (Unix ms), time minus expiry time, Lamport ceiling,
- *            number of commands, FSM_SETTINGS settings
+ *            number of commands, segment size in KiB, FSM_SETTINGS settings
  *   per command: nonce 16, length varint, command
  *
  * The level selects the rules by which the batch is applied. Replaying an old journal, or
@@ -73,6 +73,7 @@ struct fsm {
 	uint32_t shard;
 	uint32_t initial_shards; /* shard count at the cluster's creation; 0 without a cluster */
 	uint32_t feature_max;	 /* highest feature level to accept; 0 means FEATURE_MAX */
+	bool ignores_uploads; /* in a restore, whose backup lacks the objects that its log adds */
 
 	/* The batch being applied; see struct batch_header. */
 	uint64_t time_ms, expiry_ms, lamport_ceiling;
@@ -209,8 +210,9 @@ struct batch_header {
 	uint64_t expiry_ms;	  /* its clock_expiry_ms(), for irreversible decisions */
 	uint64_t lamport_ceiling; /* highest Lamport timestamp that a client may claim */
 	struct fsm_settings settings;
-	uint32_t level; /* feature level, at least 1 */
-	unsigned count; /* number of commands */
+	uint64_t segment_bytes; /* the leader's, rounded down to KiB; 0 leaves it unchanged */
+	uint32_t level;		/* feature level, at least 1 */
+	unsigned count;		/* number of commands */
 };
 
 /* Appends a batch header to `out`. time_ms is clamped to BATCH_TIME_MAX, and

@@ -4,6 +4,7 @@
  * retention policy has not changed since the scan began. */
 #include "consensus/fsm/fsm_impl.h"
 #include "consensus/fsm/transfer.h"
+#include "log/store/tier.h"
 
 struct progress_row {
 	uint64_t epoch;
@@ -137,6 +138,26 @@ static int apply_compact(struct fsm *m, const struct cmd_retain *c)
 	return FSM_OK;
 }
 
+/* To the state machine, a cold record is as inaccessible as a trimmed one. */
+static int apply_cold(struct fsm *m, const struct cmd_retain *c)
+{
+	if (!m->ops->retention || !m->ops->retention->may_trim(m, c->end))
+		return FSM_HELD;
+	return store_set_cold_end(m->store, c->end) ? FSM_OK : FSM_BAD_REQUEST;
+}
+
+static int apply_upload(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
+{
+	struct tier_object o;
+
+	if (!tier_object_decode(&o, bytes_of(c->bytes, c->bytes_len)))
+		return FSM_BAD_REQUEST;
+	if (c->op == RETAIN_UPLOAD)
+		return store_begin_upload(m->store, &o, m->time_ms, get_u64(nonce)) ? FSM_OK :
+										      FSM_OBSOLETE;
+	return !m->ignores_uploads && store_commit_upload(m->store, &o) ? FSM_OK : FSM_OBSOLETE;
+}
+
 int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
 {
 	/* The target of a slot move must receive each inbox without a gap. */
@@ -159,6 +180,11 @@ int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t
 		return FSM_OK;
 	case RETAIN_EXPIRE:
 		return apply_expire(m, c);
+	case RETAIN_COLD:
+		return apply_cold(m, c);
+	case RETAIN_UPLOAD:
+	case RETAIN_UPLOADED:
+		return apply_upload(m, c, nonce);
 	case RETAIN_ERASURE:
 		return erasure_apply(m, c, nonce);
 	case RETAIN_TTL:

@@ -91,6 +91,7 @@ bool proposal_submit(struct shard *s)
 					     .expiry_ms = clock_expiry_ms(node_env(s->node)->clock),
 					     .lamport_ceiling = time_sync_lamport_ceiling(s->node),
 					     .settings = c->settings,
+					     .segment_bytes = c->store.segment_bytes,
 					     .level = feature_level(s->node),
 					     .count = b->n });
 	e = entry_new(s->id, (uint32_t)(header.len + b->bytes.len));

@@ -11,7 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define QUERY_COST 1024 /* bytes charged for any query, whatever it reads */
+#define REMOTE_WAIT_MS 3000 /* for the bucket; the download continues for a retry */
+#define QUERY_COST 1024	    /* bytes charged for any query, whatever it reads */
 
 struct pending_query {
 	struct raft_group_read read;
@@ -57,7 +58,11 @@ static uint64_t finish_query(struct pending_query *w, int status)
 		rv = fsm_query(shard_fsm(s), w->query, w->query_len, &res, &node_loop(n)->page,
 			       &err);
 		cost += store_read_cost(shard_store(s)) - before + node_loop(n)->page.len;
-		if (cold_read_end(&w->cold, shard_store(s), rv)) {
+		if (cold_read_end(&w->cold, shard_store(s), rv) && w->cold.remote_since_ms &&
+		    node_now_ms(n) - w->cold.remote_since_ms >= REMOTE_WAIT_MS) {
+			status = ERR_UNAVAILABLE;
+			rv = 0;
+		} else if (rv == ERR_AGAIN) {
 			buf_clear(&node_loop(n)->page);
 			list_append(&queries_of(s)->cold, &w->confirmed);
 			return cost;

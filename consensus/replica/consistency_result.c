@@ -16,13 +16,7 @@ static bool same_log(const struct store_roots *a, const struct store_roots *b)
 
 static bool same_rows(const struct store_roots *a, const struct store_roots *b)
 {
-	return a->layout == b->layout && a->digest == b->digest;
-}
-
-/* Row digests are comparable only between stores with the same layout. */
-static bool rows_conflict(const struct store_roots *a, const struct store_roots *b)
-{
-	return a->layout == b->layout && a->digest != b->digest;
+	return a->digest == b->digest;
 }
 
 /* Returns the index of a voter that has the most common log, or p->n if no voter responded. If
@@ -52,22 +46,6 @@ static unsigned find_plurality(const struct consistency_poll *p, const struct st
 	return best;
 }
 
-/* Returns true if two voters with the given log have conflicting rows. */
-static bool any_rows_conflict(const struct consistency_poll *p, const struct store_roots *log)
-{
-	unsigned i, k;
-
-	for (i = 0; i < p->n; i++)
-		for (k = 0; k < i; k++)
-			if (p->replicas[i].responded && p->replicas[k].responded &&
-			    p->replicas[i].voter && p->replicas[k].voter &&
-			    same_log(&p->replicas[i].roots, log) &&
-			    same_log(&p->replicas[k].roots, log) &&
-			    rows_conflict(&p->replicas[i].roots, &p->replicas[k].roots))
-				return true;
-	return false;
-}
-
 void consistency_evaluate(const struct consistency_poll *p, struct consistency_result *out)
 {
 	const struct store_roots *log, *rows = NULL;
@@ -94,13 +72,13 @@ void consistency_evaluate(const struct consistency_poll *p, struct consistency_r
 	if (votes >= quorum)
 		rows = &p->replicas[best].roots;
 	else
-		out->diverged = !missing && any_rows_conflict(p, log);
+		out->diverged = !missing;
 	for (i = 0; i < p->n; i++) {
 		const struct store_roots *r = &p->replicas[i].roots;
 
 		if (!p->replicas[i].responded)
 			continue;
-		if (!same_log(r, log) || (rows && rows_conflict(r, rows)) || out->diverged)
+		if (!same_log(r, log) || (rows && !same_rows(r, rows)) || out->diverged)
 			node_set_add(&out->differ, p->replicas[i].id);
 		else
 			node_set_add(&out->same, p->replicas[i].id);

@@ -13,11 +13,15 @@
 #include "consensus/fsm/transfer.h"
 #include "consensus/replica/checkpoint.h"
 #include "consensus/retention/erasure_pass.h"
+#include "consensus/retention/remote_scan.h"
 #include "consensus/retention/retention.h"
 #include "consensus/retention/retention_impl.h"
+#include "consensus/retention/schedule.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/shard_loop.h"
 #include "consensus/shard/shard_set.h"
+#include "consensus/tier/tier.h"
+#include "log/store/tier.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -30,14 +34,6 @@
 #define BLOCKED_PASS_PERIODS 8 /* scan periods after a pass that could not finish an erasure */
 #define ROLL_TTL_DIVISOR 4     /* the open segment is sealed after TTL / this value */
 
-/* The scan schedule of one segment. */
-struct scan_schedule {
-	uint64_t base, next_ms;
-	uint32_t backoff; /* in scan periods */
-	bool dead;	  /* the last scan found no live record */
-	bool kept;	  /* it found records that must be kept for readers of the log */
-};
-
 struct retention_scan {
 	struct node *node;
 	struct shard *shard;
@@ -46,10 +42,13 @@ struct retention_scan {
 	struct store_segment seg;
 	bool in_pass; /* the scan is the next step of the shard's erasure pass */
 	bool first;   /* the oldest segment, which can be trimmed unless slots are being copied */
+	bool cools;   /* the segment is to become cold */
 	/* The policy epoch, TTL, Raft term and clock_expiry_ms() when the scan started. */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
 	uint64_t minimum_ms; /* the minimum retention of that epoch */
 	struct segment_scanner *reader;
+	struct buf remote; /* instead of a reader: the summaries from a remote scan */
+	size_t remote_at;
 	const struct record_summary *records;
 	unsigned n_records;
 	struct disk_work work;
@@ -100,61 +99,20 @@ bool retention_take_budget(struct retention *rn, uint64_t bytes)
 	return true;
 }
 
-/* ---- Scan schedules ---------------------------------------------------------------------- */
-
-static struct scan_schedule *get_schedule(struct retention_shard *rs, uint64_t base)
-{
-	uint32_t lo = 0, hi = rs->n_schedules;
-
-	while (lo < hi) {
-		uint32_t mid = (lo + hi) / 2;
-
-		if (rs->schedules[mid].base < base)
-			lo = mid + 1;
-		else
-			hi = mid;
-	}
-	if (lo < rs->n_schedules && rs->schedules[lo].base == base)
-		return &rs->schedules[lo];
-	rs->schedules = xrealloc(rs->schedules, (rs->n_schedules + 1) * sizeof *rs->schedules);
-	memmove(rs->schedules + lo + 1, rs->schedules + lo,
-		(rs->n_schedules++ - lo) * sizeof *rs->schedules);
-	rs->schedules[lo] = (struct scan_schedule){ .base = base };
-	return &rs->schedules[lo];
-}
-
-/* Drops the schedules of trimmed segments. */
-static void trim_schedules(struct retention_shard *rs, uint64_t trimmed)
-{
-	uint32_t n = 0;
-
-	while (n < rs->n_schedules && rs->schedules[n].base < trimmed)
-		n++;
-	if (!n)
-		return;
-	memmove(rs->schedules, rs->schedules + n, (rs->n_schedules - n) * sizeof *rs->schedules);
-	rs->n_schedules -= n;
-}
-
-static void clear_schedules(struct retention_shard *rs)
-{
-	free(rs->schedules);
-	rs->schedules = NULL;
-	rs->n_schedules = 0;
-}
+/* ---- Ending a scan ----------------------------------------------------------------------- */
 
 static void drop_pass(struct retention_shard *rs)
 {
 	free(rs->pass);
 	rs->pass = NULL;
+	rs->pass_number++;
 }
-
-/* ---- Ending a scan ----------------------------------------------------------------------- */
 
 static void free_scan(struct retention_scan *scan)
 {
 	segment_scanner_free(scan->reader);
 	buf_release(&scan->summaries);
+	buf_release(&scan->remote);
 	free(scan->bits);
 	free(scan);
 }
@@ -179,7 +137,7 @@ static void end_scan(struct retention_scan *scan, uint64_t ms)
 static void defer_segment(struct retention_scan *scan, uint64_t now_ms)
 {
 	struct retention_shard *rs = shard_state(scan->shard);
-	struct scan_schedule *m = get_schedule(rs, scan->seg.base);
+	struct scan_schedule *m = scan_schedule_get(rs, scan->seg.base);
 	uint64_t wait;
 
 	m->backoff = m->backoff ? 2 * m->backoff : 1;
@@ -296,6 +254,11 @@ static bool may_trim_segment(const struct retention_scan *scan)
 	return scan->first && !scan->n_live && !scan->n_kept;
 }
 
+static bool needs_summaries(const struct retention_scan *scan)
+{
+	return scan->cools || may_trim_segment(scan);
+}
+
 /* A segment is compacted if it holds erased content, or if it is mostly dead and compaction
  * would free at least one eighth of it. A hold can prevent the trim for years, so it is then also
  * compacted once only held records keep their payloads. */
@@ -322,11 +285,11 @@ static void act_on_findings(struct retention_scan *scan, uint64_t now_ms)
 {
 	struct node *n = scan->node;
 
-	if (may_trim_segment(scan)) {
+	if (needs_summaries(scan)) {
 		if (scan->summaries.len)
 			propose_summaries(scan);
 		else
-			propose(scan, RETAIN_TRIM);
+			propose(scan, may_trim_segment(scan) ? RETAIN_TRIM : RETAIN_COLD);
 		return;
 	}
 	/* Records that are kept only for readers of the log leave the inboxes on time. */
@@ -375,7 +338,12 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 	enum retain_op op = scan->cmd.retain.op;
 
 	scan->proposed = false;
-	if (scan->result) {
+	if (op == RETAIN_COLD) {
+		scan->cools = false;
+		if (scan->result)
+			shard_state(scan->shard)->cool_ms = now_ms +
+							    retention_of(scan->node)->cfg.period_ms;
+	} else if (scan->result) {
 		/* The policy or the leader may have changed, so scan again. */
 		end_scan(scan, RETRY_MS);
 		return;
@@ -393,7 +361,7 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 			  "shard=%u base=%" PRIu64 " generation=%u redacted=%" PRIu64,
 			  scan->shard->id, scan->seg.base, scan->seg.generation + 1,
 			  scan->n_newly_dead);
-		get_schedule(shard_state(scan->shard), scan->seg.base)->backoff = 0;
+		scan_schedule_get(shard_state(scan->shard), scan->seg.base)->backoff = 0;
 		scan->erased = false;
 		defer_segment(scan, now_ms);
 		return;
@@ -479,14 +447,17 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 {
 	struct fsm *m = shard_fsm(scan->shard);
 	uint64_t i = record->offset - scan->seg.base, held_key = find_hold(m, record);
+	bool keeps = keeps_payload(scan, record, held_key);
 
+	if (needs_summaries(scan))
+		m->ops->retention->summarize(m, record, &scan->summaries);
 	if (record->time_ms > scan->cmd.retain.newest_ms)
 		scan->cmd.retain.newest_ms = record->time_ms;
 	scan->content_bytes += record->content_bytes;
 	if (held_key)
 		scan->held_bytes += record->content_bytes;
 	/* A redacted record stays redacted. */
-	if (keeps_payload(scan, record, held_key) && !record->redacted) {
+	if (keeps && !record->redacted) {
 		scan->live_bytes += record->content_bytes;
 		scan->needed_end = record->offset + 1;
 		if (scan->in_pass && record->n)
@@ -502,8 +473,6 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 				scan->reclaimable_bytes += record->reclaimable_bytes;
 		}
 	}
-	if (may_trim_segment(scan))
-		m->ops->retention->summarize(m, record, &scan->summaries);
 }
 
 /* ---- Reading the segment ----------------------------------------------------------------- */
@@ -512,8 +481,15 @@ static void read_slice(struct disk_work *w)
 {
 	struct retention_scan *scan = w->arg;
 
-	scan->status = segment_scanner_step(scan->reader, RETAIN_SLICE, &scan->records,
-					    &scan->n_records, &scan->err);
+	if (scan->reader) {
+		scan->status = segment_scanner_step(scan->reader, RETAIN_SLICE, &scan->records,
+						    &scan->n_records, &scan->err);
+		return;
+	}
+	scan->records = (const void *)(scan->remote.data + scan->remote_at);
+	scan->n_records = (unsigned)(min_u64(scan->remote.len - scan->remote_at, RETAIN_SLICE) /
+				     sizeof *scan->records);
+	scan->remote_at += scan->n_records * sizeof *scan->records;
 }
 
 static bool is_still_leader(const struct retention_scan *scan)
@@ -557,7 +533,7 @@ static void on_slice_read(struct disk_work *w)
 	if (!scan->n_records) {
 		scan->complete = true;
 		act_on_findings(scan, node_now_ms(n));
-	} else if (scan->summaries.len && !may_trim_segment(scan)) {
+	} else if (scan->summaries.len && !needs_summaries(scan)) {
 		buf_clear(&scan->summaries);
 	}
 }
@@ -610,26 +586,106 @@ static struct retention_scan *new_scan(struct node *n, struct shard *s,
 	return scan;
 }
 
-static void start_scan(struct node *n, struct shard *s, uint32_t i, bool in_pass)
+/* Returns true for the oldest segment that is not cold, once it is old enough for the bucket. */
+static bool should_cool(struct shard *s, const struct store_segment *seg)
+{
+	uint64_t cold_end;
+
+	if (seg->remote || seg->time_ms >= tier_cutoff_ms(s->node) ||
+	    node_now_ms(s->node) < shard_state(s)->cool_ms)
+		return false;
+	cold_end = store_tier_state(shard_store(s)).cold_end;
+	return seg->base == max_u64(cold_end, store_trim_offset(shard_store(s)));
+}
+
+static struct retention_scan *new_segment_scan(struct shard *s, uint32_t i, bool in_pass)
+{
+	struct store_segment seg;
+	struct retention_scan *scan;
+
+	store_segment_info(shard_store(s), i, &seg);
+	scan = new_scan(s->node, s, &seg);
+	scan->in_pass = in_pass;
+	scan->first = i == 0 && !transfer_is_copying(shard_fsm(s));
+	scan->cools = should_cool(s, &seg);
+	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
+	return scan;
+}
+
+static void start_remote_scan(struct shard *s, uint64_t base, bool in_pass)
+{
+	struct retention *rn = retention_of(s->node);
+	struct tier_object o;
+	struct err e;
+
+	shard_state(s)->next_ms = node_now_ms(s->node) + RETRY_MS;
+	if (!node_env(s->node)->buckets) {
+		err_set(&e, ERR_CONFIG,
+			"shard %u has remote segments, but tier.location is not set", s->id);
+		tier_report(s->node, TIER_SCANNING, &e);
+	} else if (!rn->remote && store_get_object(shard_store(s), TIER_SEGMENT, base, &o)) {
+		rn->remote = remote_scan_start(s->node, s->id, &o,
+					       in_pass ? shard_state(s)->pass : NULL);
+		rn->remote->pass_number = shard_state(s)->pass_number;
+	}
+}
+
+/* Returns false if the segment is remote. finish_remote_scan() then starts the scan. */
+static bool start_scan(struct node *n, struct shard *s, uint32_t i, bool in_pass)
 {
 	struct store_segment seg;
 	struct retention_scan *scan;
 	struct err e = { 0 };
 	char path[96];
-	int rv;
 
 	store_segment_info(shard_store(s), i, &seg);
+	if (seg.remote) {
+		start_remote_scan(s, seg.base, in_pass);
+		return false;
+	}
 	store_segment_path(shard_store(s), i, path, sizeof path);
-	scan = new_scan(n, s, &seg);
-	scan->in_pass = in_pass;
-	scan->first = i == 0 && !transfer_is_copying(shard_fsm(s));
-	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
-	rv = segment_scanner_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e);
-	if (!rv)
+	scan = new_segment_scan(s, i, in_pass);
+	if (segment_scanner_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e)) {
+		log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " reason=%s",
+			  s->id, seg.base, log_quote(e.msg));
+		defer_segment(scan, node_now_ms(n));
+	}
+	return true;
+}
+
+static void use_remote_scan(struct shard *s, struct remote_scan *remote)
+{
+	struct retention_shard *rs = shard_state(s);
+	bool in_pass = remote->keys && rs->pass && remote->pass_number == rs->pass_number;
+	struct store_segment seg;
+
+	rs->next_ms = 0;
+	if (remote->skipped && in_pass)
+		rs->pass->next = max_u64(rs->pass->next, remote->object.end);
+	for (uint32_t i = 0; !remote->skipped && i < store_segments(shard_store(s)); i++) {
+		store_segment_info(shard_store(s), i, &seg);
+		if (seg.base != remote->object.base ||
+		    seg.generation != remote->object.generation ||
+		    seg.target_generation > seg.generation)
+			continue;
+		new_segment_scan(s, i, in_pass)->remote = remote->summaries;
+		remote->summaries = (struct buf)BUF_INIT;
 		return;
-	log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " reason=%s", s->id,
-		  seg.base, log_quote(e.msg));
-	defer_segment(scan, node_now_ms(n));
+	}
+}
+
+static void finish_remote_scan(struct node *n, uint64_t now_ms)
+{
+	struct remote_scan *remote = retention_of(n)->remote;
+	struct shard *s = node_shard(n, remote->shard);
+
+	retention_of(n)->remote = NULL;
+	if (remote->status)
+		shard_state(s)->next_ms = now_ms + retention_of(n)->cfg.period_ms;
+	else if (shard_is_healthy(s) && s->role == RAFT_GROUP_LEADER &&
+		 s->term == shard_state(s)->term)
+		use_remote_scan(s, remote);
+	remote_scan_free(remote);
 }
 
 /* Returns the age at which the open segment is sealed. A segment is kept until its newest
@@ -682,11 +738,20 @@ static bool advance_pass(struct node *n, struct shard *s, uint64_t now_ms)
 			checkpoint_request(s, store_meta(shard_store(s))->applied_index);
 		if (!seg.durable || seg.target_generation > seg.generation)
 			return false;
-		start_scan(n, s, i, true);
-		return true;
+		return start_scan(n, s, i, true);
 	}
 	propose_erasure(new_scan(n, s, &seg), now_ms);
 	return true;
+}
+
+/* Returns true if a remote segment could leave the inboxes or the log. The space that a compaction
+ * could free before that is not worth the download. */
+static bool may_change(struct shard *s, const struct store_segment *seg)
+{
+	if (seg->end > store_inbox_start(shard_store(s)))
+		return starts_inboxes(s, seg);
+	return seg->time_ms + fsm_minimum_retention_ms(shard_fsm(s)) <=
+	       clock_expiry_ms(node_env(s->node)->clock);
 }
 
 /* A segment is due when its backoff has expired and no compaction of it is pending. A dead
@@ -695,8 +760,13 @@ static bool advance_pass(struct node *n, struct shard *s, uint64_t now_ms)
 static bool is_scan_due(struct shard *s, const struct store_segment *seg, bool first,
 			uint64_t now_ms)
 {
-	const struct scan_schedule *m = get_schedule(shard_state(s), seg->base);
+	const struct scan_schedule *m;
 
+	if (seg->remote && !may_change(s, seg))
+		return false;
+	if (seg->target_generation <= seg->generation && should_cool(s, seg))
+		return true;
+	m = scan_schedule_get(shard_state(s), seg->base);
 	return (m->dead && !transfer_is_copying(shard_fsm(s)) &&
 		((first && !m->kept) || starts_inboxes(s, seg))) ||
 	       (seg->target_generation <= seg->generation && m->next_ms <= now_ms);
@@ -715,12 +785,12 @@ static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 		drop_pass(rs);
 	/* Scans skip the keys of a slot move, and its end can leave dead records in any segment. */
 	if (rs->term != s->term || rs->policy_version != policy_version || rs->move != move) {
-		clear_schedules(rs);
+		scan_schedules_clear(rs);
 		rs->term = s->term;
 		rs->policy_version = policy_version;
 		rs->move = move;
 	}
-	trim_schedules(rs, store_trim_offset(shard_store(s)));
+	scan_schedules_trim(rs, store_trim_offset(shard_store(s)));
 	if (!rs->pass && now_ms >= rs->pass_ms)
 		rs->pass = erasure_pass_begin(m, &rs->pass_key);
 	if (maybe_roll(n, s, now_ms) ||
@@ -736,10 +806,11 @@ static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 			continue;
 		if (i == 0 || starts_inboxes(s, &seg))
 			rs->content = rs->live = rs->held = 0;
-		start_scan(n, s, i, false);
-		return true;
+		if (start_scan(n, s, i, false))
+			return true;
 	}
-	rs->next_ms = now_ms + retention_of(n)->cfg.period_ms;
+	if (rs->next_ms <= now_ms)
+		rs->next_ms = now_ms + retention_of(n)->cfg.period_ms;
 	return false;
 }
 
@@ -778,6 +849,8 @@ void retention_tick(struct node *n, uint64_t now_ms)
 		return;
 	if (rn->scan)
 		advance_scan(rn->scan, now_ms);
+	else if (rn->remote && rn->remote->done)
+		finish_remote_scan(n, now_ms);
 	else
 		scan_next_shard(n, now_ms);
 	/* If the budget allows another slice, do not wait for the next regular tick. */
@@ -806,7 +879,7 @@ static void on_replica_closing(void *arg, uint32_t shard)
 	if (rn->scan && rn->scan->shard == s)
 		end_scan(rn->scan, RETRY_MS);
 	compaction_task_cancel(s);
-	clear_schedules(shard_state(s));
+	scan_schedules_clear(shard_state(s));
 	drop_pass(shard_state(s));
 }
 
@@ -821,44 +894,11 @@ void retention_close(struct node *n)
 		end_scan(retention_of(n)->scan, 0);
 	}
 	compaction_task_close(n);
+	remote_scan_free(retention_of(n)->remote);
 	for (i = 0; i < node_shard_count(n); i++) {
-		clear_schedules(shard_state(node_shard(n, i)));
+		scan_schedules_clear(shard_state(node_shard(n, i)));
 		drop_pass(shard_state(node_shard(n, i)));
 	}
-}
-
-void node_retention_info(struct node *n, uint32_t shard, struct node_retention_info *out)
-{
-	struct shard *s = node_shard(n, shard);
-	struct store_stats st;
-	uint32_t i;
-
-	memset(out, 0, sizeof *out);
-	out->enabled = retention_of(n)->cfg.enabled;
-	if (!shard_is_healthy(s))
-		return;
-	store_stats(shard_store(s), &st);
-	out->leader = s->role == RAFT_GROUP_LEADER;
-	out->trimmed = store_trim_offset(shard_store(s));
-	out->records = st.records - out->trimmed;
-	out->segments = store_segments(shard_store(s));
-	for (i = 0; i < out->segments; i++) {
-		struct store_segment seg;
-
-		store_segment_info(shard_store(s), i, &seg);
-		out->bytes += seg.bytes;
-		out->pending_compaction += seg.target_generation > seg.generation;
-	}
-	if (out->leader) {
-		out->content = shard_state(s)->content;
-		out->live = shard_state(s)->live;
-		out->held = shard_state(s)->held;
-	}
-	out->pending_delete = store_pending_deletes(shard_store(s));
-	out->freed = st.freed_bytes;
-	out->ttl_ms = fsm_ttl_ms(shard_fsm(s));
-	out->minimum_ms = fsm_minimum_retention_ms(shard_fsm(s));
-	out->consumer_hold_ms = fsm_consumer_hold_ms(shard_fsm(s));
 }
 
 void retention_disable(struct node *n)

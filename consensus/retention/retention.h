@@ -10,6 +10,9 @@
  * retention, or if a consumer has yet to read them. A segment with such records gets RETAIN_EXPIRE
  * at the time when it would otherwise be trimmed.
  *
+ * With tiered storage, the scan of a segment that is old enough also proposes RETAIN_COLD
+ * (consensus/tier/tier.h). A remote segment is scanned only when it may change.
+ *
  * An erasure makes the leader scan all segments at once (erasure_pass.h).
  *
  * Every replica compacts the segments that RETAIN_COMPACT names, one at a time per node.
@@ -40,7 +43,8 @@ void retention_disable(struct node *n);
 struct node_retention_info {
 	bool enabled, leader;
 	uint64_t trimmed;		   /* offset of the first retained record */
-	uint64_t records, segments, bytes; /* currently retained */
+	uint64_t records, segments, bytes; /* currently retained; `bytes` are local */
+	uint64_t remote_bytes;		   /* of the segments that only the bucket has */
 	/* Bytes of record content that the latest segment scans found: all, still needed, and under
 	 * a hold. All are 0 on followers. */
 	uint64_t content, live, held;

@@ -8,6 +8,7 @@
 struct retention_scan;
 struct compaction_task;
 struct erasure_pass;
+struct remote_scan;
 struct scan_schedule;
 
 /* The leader's scan state for one shard. */
@@ -23,6 +24,8 @@ struct retention_shard {
 	uint64_t term, policy_version, move;
 	struct erasure_pass *pass; /* NULL if there is none */
 	uint64_t pass_ms;	   /* earliest time of its next step */
+	uint64_t pass_number;	   /* changes whenever a pass ends */
+	uint64_t cool_ms;	   /* earliest time of the next RETAIN_COLD */
 	uint64_t pass_key;	   /* see erasure_pass_begin() */
 	/* Content bytes found by the latest scans: total, live, and under an audit hold. */
 	uint64_t content, live, held;
@@ -31,6 +34,7 @@ struct retention_shard {
 struct retention {
 	struct retention_config cfg;
 	struct retention_scan *scan; /* NULL if no scan is running */
+	struct remote_scan *remote;  /* the same */
 	struct compaction_task *compaction;
 	uint32_t next_shard, next_compaction_shard; /* round-robin positions */
 	uint64_t due_ms;

@@ -15,6 +15,8 @@ struct cold_read_queue {
 	struct list later;   /* suspended after `barrier` was submitted */
 	struct disk_work barrier;
 	bool submitted;
+	struct list remote; /* waiting for the bucket */
+	struct tier_cache *cache;
 };
 
 struct cold_read_queue *cold_read_queue_create(struct node *n)
@@ -24,6 +26,7 @@ struct cold_read_queue *cold_read_queue_create(struct node *n)
 
 	list_init(&q->loading);
 	list_init(&q->later);
+	list_init(&q->remote);
 	node_register(n, &ops, q);
 	return q;
 }
@@ -89,21 +92,61 @@ bool cold_read_suspend(struct cold_read *r, int status)
 	return true;
 }
 
+void cold_read_set_cache(struct node *n, struct tier_cache *cache)
+{
+	node_modules(n)->cold_read_queue->cache = cache;
+}
+
 void cold_read_begin(struct cold_read *r, struct store *store)
 {
+	struct tier_cache *cache = node_modules(r->node)->cold_read_queue->cache;
+
+	tier_cache_take_miss(cache);
+	store_set_tier_cache(store, cache);
 	store_set_nonblocking(store, cold_read_may_suspend(r));
 }
 
 bool cold_read_end(struct cold_read *r, struct store *store, int status)
 {
+	struct cold_read_queue *q = node_modules(r->node)->cold_read_queue;
+
+	store_set_tier_cache(store, NULL);
 	store_set_nonblocking(store, false);
-	return cold_read_suspend(r, status);
+	r->block_id = status == ERR_AGAIN ? tier_cache_take_miss(q->cache) : 0;
+	if (!r->block_id) {
+		r->remote_since_ms = 0;
+		return cold_read_suspend(r, status);
+	}
+	if (!r->remote_since_ms)
+		r->remote_since_ms = node_now_ms(r->node);
+	list_remove(&r->link);
+	list_append(&q->remote, &r->link);
+	return true;
+}
+
+void cold_read_resume_remote(struct node *n, uint64_t block_id)
+{
+	struct list due, *link;
+
+	list_init(&due);
+	LIST_FOREACH_SAFE(it, &node_modules(n)->cold_read_queue->remote) {
+		if (block_id && container_of(it, struct cold_read, link)->block_id != block_id)
+			continue;
+		list_remove(it);
+		list_append(&due, it);
+		node_request_poll(n);
+	}
+	while ((link = list_pop(&due))) {
+		struct cold_read *r = container_of(link, struct cold_read, link);
+
+		r->resume(r);
+	}
 }
 
 void cold_read_cancel_all(struct node *n)
 {
 	struct cold_read_queue *q = node_modules(n)->cold_read_queue;
 
-	while (list_pop(&q->loading) || list_pop(&q->later))
+	while (list_pop(&q->loading) || list_pop(&q->later) || list_pop(&q->remote))
 		;
 }

@@ -1,5 +1,5 @@
 /* Suspends readers of the log whose data is not in memory, so that the event loop does not wait for
- * the device. Use it only from the node's event loop.
+ * the device or the bucket. Use it only from the node's event loop.
  *
  *   cold_read_begin(&r, store);
  *   rv = store_read(store, ...);
@@ -9,7 +9,7 @@
 #define QUIPU_CONSENSUS_RUNTIME_COLD_READ_H
 
 #include "base/list.h"
-#include "log/store/store.h"
+#include "log/store/tier.h"
 
 struct node;
 
@@ -18,7 +18,10 @@ struct cold_read {
 	struct list link; /* not empty while the reader is suspended */
 	struct node *node;
 	void (*resume)(struct cold_read *r);
-	unsigned attempts; /* consecutive reads that were suspended */
+	unsigned attempts; /* consecutive reads that were suspended for the device */
+	/* The block that the reader awaits from the bucket, and the monotonic time at which its
+	 * consecutive waits for the bucket began. Both are 0 otherwise. */
+	uint64_t block_id, remote_since_ms;
 };
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
@@ -31,6 +34,11 @@ void cold_read_init(struct cold_read *r, struct node *n, void (*resume)(struct c
  * progress even if its data is always evicted first. */
 void cold_read_begin(struct cold_read *r, struct store *store);
 bool cold_read_end(struct cold_read *r, struct store *store, int status);
+
+/* Lets the enclosed reads use `cache`. A reader waits for the bucket for as long as it takes. */
+void cold_read_set_cache(struct node *n, struct tier_cache *cache);
+/* Resumes the readers that await a block, or all that await the bucket if block_id is 0. */
+void cold_read_resume_remote(struct node *n, uint64_t block_id);
 
 /* For a reader that calls the disk's try_pread() itself: whether it may, and how it reports. */
 bool cold_read_may_suspend(const struct cold_read *r);

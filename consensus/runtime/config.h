@@ -8,6 +8,7 @@
 #include "consensus/runtime/disk_pressure.h"
 #include "consensus/transport/peer_disks.h"
 #include "log/meta/recovery_marker.h"
+#include "log/tier/cache.h"
 
 /* See consensus/retention/retention.h. */
 struct retention_config {
@@ -16,6 +17,21 @@ struct retention_config {
 	uint64_t rate;		   /* I/O limit in bytes per second */
 	uint64_t roll_ms;	   /* an open segment is sealed at this age */
 	uint32_t min_live_percent; /* compact segments with less live content than this */
+};
+
+/* See consensus/tier/tier.h. */
+struct tier_config {
+	uint64_t age_ms;	  /* of the records that move to the bucket */
+	uint64_t cache_bytes;	  /* see log/tier/cache.h */
+	uint32_t min_block_bytes; /* the unit in which a segment is verified and downloaded */
+};
+
+/* The purposes of a node's connections to the bucket. */
+enum {
+	TIER_BUCKET_WRITER,
+	TIER_BUCKET_SCANNER,
+	TIER_BUCKET_READERS,
+	TIER_BUCKETS = TIER_BUCKET_READERS + TIER_READERS
 };
 
 /* See consensus/replica/scrub.h. */
@@ -61,6 +77,7 @@ struct node_config {
 	struct disk_pressure_config disk_pressure;
 	uint64_t snapshot_rate; /* bytes per second; 0 is unlimited */
 	struct retention_config retention;
+	struct tier_config tier;
 	uint64_t max_downtime_ms; /* see cluster_time_restore() */
 	struct scrub_config scrub;
 	uint64_t consistency_check_ms; /* interval between consistency checks; 0 disables them */
@@ -81,6 +98,8 @@ struct node_env {
 	void *kv_arg;
 	struct net *net;		     /* NULL on a single node */
 	struct shard_threads *shard_threads; /* if NULL, the node's own loop applies entries */
+	/* TIER_BUCKETS connections, or NULL. Their jobs must have stopped before node_close(). */
+	struct bucket *const *buckets;
 	struct clock *clock;
 	/* Returns the CPU time of the calling thread. If NULL, computing takes no time. */
 	uint64_t (*thread_cpu_us)(void);

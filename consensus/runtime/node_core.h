@@ -45,6 +45,7 @@ struct node_modules {
 	struct installer *installer;
 	struct snapshot_sender *snapshot_sender;
 	struct retention *retention;
+	struct tier *tier;
 	struct quiescence *quiescence;
 	struct subscription_server *subscription_server;
 	struct subscription_client *subscription_client;

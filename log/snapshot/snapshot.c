@@ -6,11 +6,13 @@
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
 #include "base/cursor.h"
+#include "base/minmax.h"
 #include "log/snapshot/snapshot.h"
 #include "log/snapshot/snapshot_impl.h"
 #include "log/store/files.h"
 #include "log/store/meta_row.h"
 #include "log/store/row_format.h"
+#include "log/store/tier.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -132,8 +134,9 @@ struct export_state {
 	struct meta_row row;
 	struct disk_file *file;
 	struct buf out;
-	uint64_t digest; /* Of the rows that were visited. */
-	uint64_t trim;	 /* Offset of the first retained record. */
+	uint64_t digest;      /* Of the rows that were visited. */
+	uint64_t trim;	      /* Offset of the first retained record. */
+	uint64_t objects_end; /* The end of the last segment in the bucket. */
 	bool has_meta;
 	int rv;
 	struct err *e;
@@ -187,6 +190,11 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 		return true; /* Pending deletes concern only this replica's files. */
 	} else if (k[0] == T_STORE_LOG_START && klen == 5 && !memcmp(k + 1, "trim", 4)) {
 		x->trim = get_u64(v);
+	} else if (k[0] == T_STORE_TIER && klen == 1 + TIER_KEY_LEN && k[1] == TIER_SEGMENT) {
+		struct tier_object o;
+
+		if (tier_object_decode(&o, bytes_of(v, vlen - 8)))
+			x->objects_end = o.end;
 	}
 	if (row_is_in_digest(k[0]))
 		x->digest += get_u64(v + vlen - 8);
@@ -293,8 +301,9 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 		m->digest = sm->digest;
 		rv = export_chains(&x, generation);
 	}
-	/* The digest excludes the segment rows. Only `trim` reveals that the first is missing. */
-	if (!rv && (!manifest_is_consistent(m) || m->base > x.trim))
+	/* The digest excludes the segment rows. Only these offsets reveal that the first is
+	 * missing. */
+	if (!rv && (!manifest_is_consistent(m) || m->base > max_u64(x.trim, x.objects_end)))
 		rv = err_set(e, ERR_CORRUPT,
 			     "cannot export a snapshot: the segment list is inconsistent");
 	if (x.file)

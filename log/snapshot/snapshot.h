@@ -1,6 +1,6 @@
 /* Shard snapshots. A snapshot is the last checkpoint in transferable form: a manifest, the
  * unmodified segment and index files, and a stream of all state rows
- * (docs/reference/disk-format.md).
+ * (docs/reference/disk-format.md). Remote segments (log/store/tier.h) are listed only in the rows.
  *
  * The receiver must verify all files against the manifest with snap_check_step() before using
  * them. This detects corruption; it does not protect against a malicious peer. */

@@ -100,9 +100,6 @@ int segment_read_frame(struct store *s, struct segment *seg, const struct frame_
 		return 0;
 	}
 	metric_add(M_LOG_CACHE_MISSES, 1);
-	rv = segment_open_file(s, seg, e);
-	if (rv)
-		return rv;
 	if (next <= location->off || next > seg->bytes || next - location->off > 2u << 20)
 		return err_set(e, ERR_CORRUPT,
 			       "shard %u: the index of segment %016" PRIx64 " is corrupt",
@@ -110,7 +107,7 @@ int segment_read_frame(struct store *s, struct segment *seg, const struct frame_
 	n = next - location->off;
 	buf_clear(&s->io);
 	p = buf_extend(&s->io, n);
-	rv = store_pread(s, seg->file, p, n, location->off, &n_read, e);
+	rv = segment_pread(s, seg, p, n, location->off, &n_read, e);
 	if (rv)
 		return rv;
 	rv = n_read == n ? frame_decode_header(&f, p, n) : ERR_CHECKSUM;

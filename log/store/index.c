@@ -12,6 +12,7 @@
 #include "base/server/metric.h"
 #include "log/store/index.h"
 #include "log/store/segments.h"
+#include "log/store/tier.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -275,15 +276,30 @@ static int index_fill(struct sindex *x, struct index_reader *r)
 	return rv;
 }
 
-/* Loads a segment's .idx file. If that fails, the caller rebuilds the index. */
-static int index_load(struct store *s, const struct segment *seg, struct sindex **out)
+static int index_decode(struct store *s, const struct segment *seg, const struct buf *bytes,
+			struct sindex **out)
 {
 	struct index_reader r;
 	struct sindex *x;
+	int rv = index_open(&r, bytes->data, bytes->len, NULL);
+
+	if (rv || r.base != seg->base || r.end != seg->end || r.shard != s->cfg.shard)
+		return ERR_CORRUPT;
+	x = sindex_new();
+	rv = index_fill(x, &r);
+	if (rv)
+		sindex_free(x);
+	else
+		*out = x;
+	return rv;
+}
+
+/* Loads a segment's .idx file. If that fails, the caller rebuilds the index. */
+static int index_load(struct store *s, const struct segment *seg, struct sindex **out)
+{
+	struct buf bytes = BUF_INIT;
 	struct disk_file *file;
 	uint64_t size;
-	size_t n_read = 0;
-	uint8_t *p;
 	char path[96];
 	int rv;
 
@@ -294,23 +310,29 @@ static int index_load(struct store *s, const struct segment *seg, struct sindex 
 	rv = s->disk->ops->size(file, &size, NULL);
 	if (!rv && size > 1u << 30)
 		rv = ERR_CORRUPT;
-	p = rv ? NULL : xmalloc(size + 1);
 	if (!rv)
-		rv = store_pread(s, file, p, size, 0, &n_read, NULL);
+		rv = store_pread(s, file, buf_reserve(&bytes, size + 1), size, 0, &bytes.len, NULL);
 	s->disk->ops->close(file);
 	if (!rv)
-		rv = index_open(&r, p, n_read, NULL);
-	if (!rv && (r.base != seg->base || r.end != seg->end || r.shard != s->cfg.shard))
-		rv = ERR_CORRUPT;
-	if (!rv) {
-		x = sindex_new();
-		rv = index_fill(x, &r);
-		if (rv)
-			sindex_free(x);
-		else
-			*out = x;
-	}
-	free(p);
+		rv = index_decode(s, seg, &bytes, out);
+	buf_release(&bytes);
+	return rv;
+}
+
+static int index_load_remote(struct store *s, const struct segment *seg, struct sindex **out,
+			     struct err *e)
+{
+	uint64_t start = seg->bytes + SEGMENT_FOOTER;
+	struct buf bytes = BUF_INIT;
+	struct tier_object o;
+	int rv = tier_find_object(s, TIER_SEGMENT, seg->base, &o, e);
+
+	if (!rv)
+		rv = tier_read(s, &o, buf_extend(&bytes, o.bytes - start), o.bytes - start, start,
+			       e);
+	if (!rv && index_decode(s, seg, &bytes, out))
+		rv = err_set(e, ERR_CORRUPT, "object %s has a corrupt index", o.name);
+	buf_release(&bytes);
 	return rv;
 }
 
@@ -400,9 +422,10 @@ int segment_load_index(struct store *s, struct segment *seg, struct sindex **out
 	if (seg->sealed)
 		metric_add(seg->index ? M_INDEX_CACHE_HITS : M_INDEX_CACHE_MISSES, 1);
 	if (!seg->index) {
-		int rv = index_load(s, seg, &seg->index);
+		int rv = seg->remote ? index_load_remote(s, seg, &seg->index, e) :
+				       index_load(s, seg, &seg->index);
 
-		if (rv && rv != ERR_AGAIN)
+		if (rv && rv != ERR_AGAIN && !seg->remote)
 			rv = index_rebuild(s, seg, &seg->index, e);
 		if (rv)
 			return rv;

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #define RECORD_COST 256 /* Fixed cost per record, in bytes; see store_read_cost(). */
+#define LINKS_MAX 16384
 #define LOAD_COST 16384 /* The same for a request to the device. */
 
 uint64_t store_read_cost(const struct store *s)
@@ -147,8 +148,6 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
 	if (from >= end)
 		return 0;
 	rv = locate_record(s, from, &seg, &x, &frame, e);
-	if (!rv)
-		rv = segment_open_file(s, seg, e);
 	if (rv)
 		return rv;
 	start = x->locations[frame].off;
@@ -159,8 +158,8 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
 	in.bad = stop <= start || stop - start > max_bytes + 2 * FRAME_RAW_MAX;
 	if (!in.bad) {
 		buf_clear(&s->io);
-		rv = store_pread(s, seg->file, buf_extend(&s->io, stop - start), stop - start,
-				 start, &n_read, e);
+		rv = segment_pread(s, seg, buf_extend(&s->io, stop - start), stop - start, start,
+				   &n_read, e);
 		if (rv)
 			return rv;
 		s->stats.read_cost += n_read;
@@ -349,7 +348,7 @@ static void read_ahead(struct store *s, struct segment *seg, const struct sindex
 		if ((ki->first_seqs[i] - first) * step >= limit)
 			break;
 		buf_clear(&s->io);
-		store_pread(s, seg->file, buf_extend(&s->io, len), len, off, &n_read, NULL);
+		segment_pread(s, seg, buf_extend(&s->io, len), len, off, &n_read, NULL);
 		bytes += len + LOAD_COST;
 	}
 	s->stats.read_cost += bytes;
@@ -410,6 +409,61 @@ static uint64_t first_retained_seq(const struct store *s, const struct segment *
 	return 0;
 }
 
+/* The place of a segment in the chain of a key's segments. */
+struct key_link {
+	uint64_t key, base;
+	uint64_t first; /* See first_retained_seq(). */
+	uint64_t prev;	/* The base of the next segment to visit. */
+};
+
+void segment_links_clear(struct store *s)
+{
+	MAP_FOREACH(slot, &s->links)
+		free(slot->val);
+	map_release(&s->links);
+	map_init(&s->links);
+}
+
+/* The links of remote segments are remembered. Otherwise a walk that needs more indexes than the
+ * caches hold would start over forever. */
+static int follow_link(struct store *s, struct segment *seg, uint64_t key, struct key_link *out,
+		       struct err *e)
+{
+	bool remember = seg->remote && seg->base >= s->inbox_start;
+	uint64_t id = xxh3((uint64_t[]){ key, seg->base }, 16);
+	const struct key_link *known = remember ? map_get(&s->links, id) : NULL;
+	const struct key_index *ki;
+	struct sindex *x;
+	int rv;
+
+	if (known && known->key == key && known->base == seg->base) {
+		*out = *known;
+		return 0;
+	}
+	rv = segment_load_index(s, seg, &x, e);
+	if (rv)
+		return rv;
+	ki = map_get(&x->keys, key);
+	/* A rebuilt index may link to a segment that does not contain the key. */
+	*out = (struct key_link){ key, seg->base, ki ? first_retained_seq(s, seg, x, ki) : 0,
+				  ki		? ki->prev :
+				  seg > s->segs ? seg[-1].base :
+						  KEY_INDEX_NO_PREV };
+	if (remember && s->links.len == LINKS_MAX)
+		segment_links_clear(s);
+	if (remember)
+		free(map_put(&s->links, id, memcpy(xmalloc(sizeof *out), out, sizeof *out)));
+	return 0;
+}
+
+/* Returns the segment at `base`, unless its records have left the inboxes. */
+static struct segment *inbox_segment(struct store *s, uint64_t base)
+{
+	struct segment *seg = segment_by_base(s, base);
+
+	return seg && seg->end > s->inbox_start ? seg : NULL;
+}
+
 /* Finds the segment that holds sequence number n of a key, following the links back from its
  * newest segment. */
 static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segment **out,
@@ -417,67 +471,39 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segmen
 {
 	uint64_t start;
 	const uint8_t *row = key_row(s, key, &start);
-	uint64_t base = row && n >= start ? get_u64(row + 16) : KEY_INDEX_NO_PREV;
+	struct key_link link = { .prev = row && n >= start ? get_u64(row + 16) :
+							     KEY_INDEX_NO_PREV };
+	int rv = 0;
 
-	for (;;) {
-		struct segment *seg = segment_by_base(s, base);
-		uint64_t first;
-		int rv;
-
-		if (!seg)
-			return ERR_TRUNCATED;
-		rv = segment_load_index(s, seg, x, e);
-		if (rv)
-			return rv;
-		*ki = map_get(&(*x)->keys, key);
-		first = *ki ? first_retained_seq(s, seg, *x, *ki) : 0;
-		if (first && first <= n) {
-			*out = seg;
-			return 0;
-		}
-		if (seg->base < s->inbox_start)
-			return ERR_TRUNCATED;
-		/* A rebuilt index may link to a segment that does not contain the key. */
-		if (*ki)
-			base = (*ki)->prev;
-		else
-			base = seg > s->segs ? seg[-1].base : KEY_INDEX_NO_PREV;
+	while (!rv && (!link.first || link.first > n)) {
+		*out = inbox_segment(s, link.prev);
+		rv = *out ? follow_link(s, *out, key, &link, e) : ERR_TRUNCATED;
 	}
+	if (!rv)
+		rv = segment_load_index(s, *out, x, e);
+	*ki = rv ? NULL : map_get(&(*x)->keys, key);
+	return rv || *ki ? rv : index_mismatch_error(s, *out, n, e);
 }
 
 int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e)
 {
 	uint64_t start;
 	const uint8_t *row = key_row(s, key, &start);
-	uint64_t base;
+	struct key_link link;
+	struct segment *seg;
 
 	*oldest = start;
 	if (!row || !s->inbox_start)
 		return 0;
 	*oldest = get_u64(row) + 1;
-	base = get_u64(row + 8) < s->inbox_start ? KEY_INDEX_NO_PREV : get_u64(row + 16);
-	while (*oldest > max_u64(from, start)) {
-		struct segment *seg = segment_by_base(s, base);
-		struct sindex *x;
-		struct key_index *ki;
-		uint64_t first;
-		int rv;
+	link.prev = get_u64(row + 8) < s->inbox_start ? KEY_INDEX_NO_PREV : get_u64(row + 16);
+	while (*oldest > max_u64(from, start) && (seg = inbox_segment(s, link.prev))) {
+		int rv = follow_link(s, seg, key, &link, e);
 
-		if (!seg)
-			break;
-		rv = segment_load_index(s, seg, &x, e);
 		if (rv)
 			return rv;
-		ki = map_get(&x->keys, key);
-		first = ki ? first_retained_seq(s, seg, x, ki) : 0;
-		if (first)
-			*oldest = first;
-		if (seg->base < s->inbox_start)
-			break;
-		if (ki)
-			base = ki->prev;
-		else
-			base = seg > s->segs ? seg[-1].base : KEY_INDEX_NO_PREV;
+		if (link.first)
+			*oldest = link.first;
 	}
 	return 0;
 }

@@ -20,7 +20,9 @@
 #include "log/store/pending_deletes.h"
 #include "log/store/retention.h"
 #include "log/store/segments.h"
+#include "log/store/tier.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -42,8 +44,7 @@ static unsigned bitmap_key(uint8_t key[16], uint64_t base, uint32_t gen, uint32_
 	return 16;
 }
 
-/* Releases a segment's file, index and cached frames. */
-static void unload_segment(struct store *s, struct segment *seg)
+void segment_unload(struct store *s, struct segment *seg)
 {
 	if (seg->file)
 		checkpoint_close_file(s, seg->file);
@@ -75,9 +76,8 @@ static void delete_dead_bitmap(struct store *s, uint64_t base, uint64_t end, uin
 		row_del(s, T_STORE_COMPACTION, key, bitmap_key(key, base, gen, (uint32_t)i));
 }
 
-static void drop_first_segment(struct store *s)
+void segment_delete_files(struct store *s, struct segment *seg)
 {
-	struct segment *seg = &s->segs[0];
 	uint8_t key[16], *row;
 
 	pending_delete_add(s, seg->base, seg->generation, file_bytes(seg));
@@ -85,12 +85,21 @@ static void drop_first_segment(struct store *s)
 	    seg->generation) /* A compaction may have left a partial file. */
 		pending_delete_add(s, seg->base, seg->target_generation, 0);
 	row_del(s, T_STORE_SEGMENT, key, segment_key(key, seg->base));
-	if (s->n_segs == 1) {
+	if (seg == &s->segs[s->n_segs - 1]) {
 		row = row_put(s, T_STORE_PENDING_DELETE, "number", 6, 8);
 		put_u64(row, seg->number + 1);
 		s->next_number = seg->number + 1;
 	}
-	unload_segment(s, seg);
+	segment_unload(s, seg);
+}
+
+static void drop_first_segment(struct store *s)
+{
+	if (s->segs[0].remote)
+		segment_unload(s, &s->segs[0]);
+	else
+		segment_delete_files(s, &s->segs[0]);
+	tier_drop(s, TIER_SEGMENT, s->segs[0].base);
 	memmove(s->segs, s->segs + 1, --s->n_segs * sizeof *s->segs);
 }
 
@@ -169,6 +178,7 @@ void store_request_compaction(struct store *s, uint64_t base, uint64_t end, uint
 	row = row_put(s, T_STORE_COMPACTION, key, segment_key(key, base), TARGET_ROW_SIZE);
 	put_u32(row, gen);
 	put_u64(row + 8, end);
+	tier_cancel_upload(s, TIER_SEGMENT, base);
 	seg = segment_by_base(s, base);
 	if (seg && seg->sealed && seg->end == end)
 		seg->target_generation = gen;
@@ -184,23 +194,21 @@ static struct segment *next_segment_to_compact(struct store *s)
 		struct segment *seg = &s->segs[i];
 
 		if (seg->sealed && seg->synced && seg->target_generation > seg->generation &&
-		    !seg->skip_compaction)
+		    !seg->skip_compaction && !seg->remote)
 			return seg;
 	}
 	return NULL;
 }
 
-struct compaction *store_compaction_begin(struct store *s)
+static struct compaction *plan_compaction(struct store *s, const struct segment *seg,
+					  const char *dir)
 {
-	struct segment *seg = s->ckpt || store_check(s, NULL) ? NULL : next_segment_to_compact(s);
 	struct compaction_plan p = { .shard = s->cfg.shard };
 	struct compaction *c;
 	uint64_t n, i;
 	uint8_t *dead;
 
-	if (!seg)
-		return NULL;
-	memcpy(p.dir, s->dir, sizeof p.dir);
+	snprintf(p.dir, sizeof p.dir, "%s", dir);
 	memcpy(p.cluster_id, s->cfg.cluster_id, 16);
 	p.from = seg->generation;
 	p.to = seg->target_generation;
@@ -226,13 +234,29 @@ struct compaction *store_compaction_begin(struct store *s)
 	return c;
 }
 
+struct compaction *store_compaction_begin(struct store *s)
+{
+	struct segment *seg = s->ckpt || store_check(s, NULL) ? NULL : next_segment_to_compact(s);
+
+	return seg ? plan_compaction(s, seg, s->dir) : NULL;
+}
+
+struct compaction *store_remote_compaction(struct store *s, uint64_t base, const char *dir)
+{
+	const struct segment *seg = segment_by_base(s, base);
+
+	return seg && seg->remote && seg->target_generation > seg->generation ?
+		       plan_compaction(s, seg, dir) :
+		       NULL;
+}
+
 static struct segment *find_compacted_segment(struct store *s, const struct compaction *c)
 {
 	const struct compaction_plan *p = compaction_plan(c);
 	struct segment *seg = segment_by_base(s, p->base);
 
-	return seg && seg->generation == p->from && seg->target_generation == p->to &&
-			       seg->end == p->end ?
+	return seg && !seg->remote && seg->generation == p->from &&
+			       seg->target_generation == p->to && seg->end == p->end ?
 		       seg :
 		       NULL;
 }
@@ -242,10 +266,9 @@ bool store_compaction_commit(struct store *s, struct compaction *c)
 	struct segment *seg = find_compacted_segment(s, c);
 	struct compaction_result res;
 
-	if (!seg) { /* The segment was trimmed, or the compaction was superseded. */
-		if (!segment_by_base(s, compaction_plan(c)->base) ||
-		    segment_by_base(s, compaction_plan(c)->base)->generation !=
-			    compaction_plan(c)->to)
+	if (!seg) { /* The segment was trimmed or evicted, or the compaction was superseded. */
+		seg = segment_by_base(s, compaction_plan(c)->base);
+		if (!seg || seg->remote || seg->generation != compaction_plan(c)->to)
 			compaction_discard(c);
 		return false;
 	}
@@ -253,7 +276,7 @@ bool store_compaction_commit(struct store *s, struct compaction *c)
 	pending_delete_add(s, seg->base, seg->generation,
 			   seg->bytes > res.bytes ? seg->bytes - res.bytes : 0);
 	s->stats.compacted_segments++;
-	unload_segment(s, seg);
+	segment_unload(s, seg);
 	seg->generation = compaction_plan(c)->to;
 	seg->bytes = res.bytes;
 	seg->raw_bytes = res.raw_bytes;
@@ -276,7 +299,6 @@ struct deletion_check {
 	bool done;
 };
 
-/* A request that matches no segment, because the nodes' segment sizes differ, is never done. */
 static bool check_compacted(void *arg, const void *key, unsigned klen, const void *val,
 			    uint32_t len)
 {
@@ -292,6 +314,17 @@ static bool check_compacted(void *arg, const void *key, unsigned klen, const voi
 	return c->done;
 }
 
+static bool check_object_compacted(void *arg, const struct tier_object *o)
+{
+	struct deletion_check *c = arg;
+	const struct segment *seg = segment_by_base(c->s, o->base);
+
+	if (o->kind != TIER_SEGMENT || o->base >= c->end)
+		return false;
+	c->done = seg && o->generation >= seg->target_generation;
+	return c->done;
+}
+
 bool store_deletions_done(struct store *s, uint64_t end)
 {
 	struct deletion_check c = { s, end, .done = true };
@@ -299,7 +332,8 @@ bool store_deletions_done(struct store *s, uint64_t end)
 	if (s->n_segs && s->segs[0].base < s->trim && s->segs[0].base < end)
 		return false;
 	return !pending_deletes_before(s, end) &&
-	       !row_walk(s, T_STORE_COMPACTION, check_compacted, &c, NULL) && c.done;
+	       !row_walk(s, T_STORE_COMPACTION, check_compacted, &c, NULL) && c.done &&
+	       !store_walk_objects(s, check_object_compacted, &c, NULL) && c.done;
 }
 
 /* ---- Listing segments -------------------------------------------------------------------- */
@@ -319,7 +353,9 @@ void store_segment_info(const struct store *s, uint32_t i, struct store_segment 
 				       .bytes = seg->bytes,
 				       .generation = seg->generation,
 				       .target_generation = seg->target_generation,
+				       .time_ms = seg->time_ms,
 				       .sealed = seg->sealed,
+				       .remote = seg->remote,
 				       .durable = seg->sealed && seg->synced && !s->ckpt };
 }
 

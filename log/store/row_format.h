@@ -13,6 +13,7 @@
 /* The tables reserved by the store. All other numbers belong to the state machine. */
 enum {
 	T_STORE_META = 0,	     /* The metadata row: struct store_meta. */
+	T_STORE_TIER = 25,	     /* The objects in the bucket (tier.h). */
 	T_STORE_TREE = 26,	     /* The hashes of the Merkle tree (tree.h). */
 	T_STORE_PENDING_DELETE = 27, /* Segment files that this replica has yet to delete. */
 	T_STORE_COMPACTION = 28,     /* Requested compactions, and the records to redact. */

@@ -323,7 +323,7 @@ bool scrub_next(struct scrub *sc)
 		return false;
 	for (i = 0; i < n; i++) {
 		store_segment_info(s, i, &sc->seg);
-		if (sc->seg.end > sc->next)
+		if (sc->seg.end > sc->next && !sc->seg.remote)
 			break;
 	}
 	if (i == n || sc->seg.base >= sc->row.meta.next_offset)

@@ -6,6 +6,7 @@
 #include "log/segment/frame_reader.h"
 #include "log/store/index.h"
 #include "log/store/segments.h"
+#include "log/store/tier.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -73,6 +74,7 @@ void segment_save_row(struct store *s, const struct segment *seg)
 	put_u64(row + 24, seg->raw_bytes);
 	put_u32(row + 32, seg->generation);
 	put_u32(row + 36, seg->sealed);
+	put_u64(row + 40, seg->time_ms);
 }
 
 /* ---- Segment files ----------------------------------------------------------------------- */
@@ -113,7 +115,7 @@ int segment_open_file(struct store *s, struct segment *seg, struct err *e)
 	int rv;
 
 	seg->last_used = ++s->use_clock;
-	if (seg->file)
+	if (seg->file || seg->remote)
 		return 0;
 	segments_close_idle(s);
 	segment_path(s, seg, "seg", path, sizeof path);
@@ -135,7 +137,8 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint
 	char path[96];
 
 	memcpy(h.cluster_id, s->cfg.cluster_id, 16);
-	h.number = seg->number = s->n_segs > 1 ? seg[-1].number + 1 : s->next_number;
+	h.number = seg->number = s->n_segs > 1 && !seg[-1].remote ? seg[-1].number + 1 :
+								    s->next_number;
 	h.base = seg->base = seg->end = s->meta.next_offset;
 	h.clock = s->meta.clock;
 	h.time_ms = time_ms;
@@ -187,6 +190,7 @@ int segment_seal(struct store *s, struct segment *seg, struct err *e)
 	if (rv)
 		return rv;
 	seg->sealed = true;
+	seg->time_ms = f.time_ms;
 	seg->last_used = ++s->use_clock;
 	sindex_cache(s, seg);
 	segments_close_idle(s);
@@ -218,7 +222,46 @@ static bool load_segment_row(void *arg, const void *key, unsigned klen, const vo
 	seg->raw_bytes = get_u64(p + 24);
 	seg->generation = get_u32(p + 32);
 	seg->sealed = seg->synced = get_u32(p + 36) & 1;
+	seg->time_ms = get_u64(p + 40);
 	return true;
+}
+
+struct remote_list {
+	struct segment *segs;
+	uint32_t n, cap;
+	uint64_t end; /* The start of the local segments. */
+};
+
+static bool load_object(void *arg, const struct tier_object *o)
+{
+	struct remote_list *l = arg;
+
+	if (o->kind != TIER_SEGMENT || o->base >= l->end)
+		return false;
+	ARRAY_MAKE_ROOM(l->segs, l->n, l->cap, 8);
+	l->segs[l->n] = (struct segment){
+		.base = o->base, .end = o->end, .sealed = true, .synced = true, .remote = true
+	};
+	tier_describe_segment(&l->segs[l->n++], o);
+	return true;
+}
+
+/* Inserts the remote segments before the local ones. */
+static int load_remote_segments(struct store *s, struct err *e)
+{
+	struct remote_list l = { .end = s->n_segs ? s->segs[0].base : UINT64_MAX };
+	int rv = store_walk_objects(s, load_object, &l, e);
+
+	if (!l.n)
+		return rv;
+	s->cap_segs = l.n + s->n_segs;
+	l.segs = xrealloc(l.segs, s->cap_segs * sizeof *l.segs);
+	for (uint32_t i = 0; i < s->n_segs; i++)
+		l.segs[l.n++] = s->segs[i];
+	free(s->segs);
+	s->segs = l.segs;
+	s->n_segs = l.n;
+	return rv;
 }
 
 /* Verifies the footer of a sealed segment, or the header of the open one. */
@@ -266,6 +309,8 @@ int segments_open(struct store *s, const struct open_segment *open, struct err *
 	uint32_t i;
 	int rv = row_walk(s, T_STORE_SEGMENT, load_segment_row, &a, e);
 
+	if (!rv)
+		rv = load_remote_segments(s, e);
 	if (rv)
 		return rv;
 	/* The segments must be contiguous, starting at or before the trim offset. */
@@ -288,6 +333,8 @@ int segments_open(struct store *s, const struct open_segment *open, struct err *
 			       "record %" PRIu64,
 			       s->cfg.shard, next);
 	for (i = 0; i < s->n_segs; i++) {
+		if (s->segs[i].remote)
+			continue;
 		rv = verify_segment_identity(s, &s->segs[i], e);
 		if (rv)
 			return rv;
@@ -319,6 +366,19 @@ int store_pread(struct store *s, struct disk_file *file, void *p, size_t n, uint
 {
 	return (s->nonblocking ? s->disk->ops->try_pread : s->disk->ops->pread)(file, p, n, off,
 										n_read, e);
+}
+
+int segment_pread(struct store *s, struct segment *seg, void *p, size_t n, uint64_t off,
+		  size_t *n_read, struct err *e)
+{
+	struct tier_object o;
+	int rv = segment_open_file(s, seg, e);
+
+	if (rv || !seg->remote)
+		return rv ? rv : store_pread(s, seg->file, p, n, off, n_read, e);
+	*n_read = n;
+	rv = tier_find_object(s, TIER_SEGMENT, seg->base, &o, e);
+	return rv ? rv : tier_read(s, &o, p, n, off, e);
 }
 
 int segment_scan(struct store *s, struct segment *seg, uint64_t end, uint8_t *chain,

@@ -28,6 +28,13 @@ void segments_close(struct store *s);
 int store_pread(struct store *s, struct disk_file *file, void *p, size_t n, uint64_t off,
 		size_t *n_read, struct err *e);
 
+/* The same for a segment's file or object. The index of a remote segment follows its footer. */
+int segment_pread(struct store *s, struct segment *seg, void *p, size_t n, uint64_t off,
+		  size_t *n_read, struct err *e);
+
+/* Frees what reads by key have remembered about remote segments. */
+void segment_links_clear(struct store *s);
+
 /* Calls `cb` for each frame before file offset `end`. Unless `chain` is NULL, it holds the
  * chain hash before the first frame, and is verified and advanced with each frame. */
 int segment_scan(struct store *s, struct segment *seg, uint64_t end, uint8_t *chain,

@@ -76,11 +76,12 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 	s->disk = disk;
 	s->cfg = *cfg;
 	s->kv_ops = kv;
-	AN(cfg->segment_bytes && cfg->segment_bytes < UINT32_MAX - (4u << 20));
+	store_set_segment_bytes(s, cfg->segment_bytes);
 	store_dir_path(s->dir, cfg->shard, cfg->generation);
 	store_caches_init(&s->own_caches, &cfg->cache);
 	s->caches = cfg->shared ? cfg->shared : &s->own_caches;
 	map_init(&s->assigned);
+	map_init(&s->links);
 	rows_init(s);
 	frame_cache_init(s);
 	pending_deletes_init(s);
@@ -115,6 +116,7 @@ void store_close(struct store *s)
 	frame_cache_close(s);
 	rows_close(s);
 	map_release(&s->assigned);
+	segment_links_clear(s);
 	buf_release(&s->raw);
 	buf_release(&s->out);
 	buf_release(&s->io);
@@ -136,21 +138,12 @@ void store_root(const struct store *s, uint8_t out[32])
 
 void store_roots(const struct store *s, struct store_roots *out)
 {
-	uint64_t layout = s->trim;
-	uint32_t i;
-
 	memset(out, 0, sizeof *out);
 	out->index = s->meta.applied_index;
 	out->leaves = s->meta.next_offset;
 	store_root(s, out->root);
 	memcpy(out->chain, s->meta.chain, 32);
 	out->digest = rows_digest(s);
-	for (i = 0; i < s->n_segs; i++) {
-		uint64_t pair[2] = { layout, s->segs[i].base };
-
-		layout = xxh3(pair, sizeof pair);
-	}
-	out->layout = layout;
 }
 
 struct store_files store_files(const struct store *s)
@@ -164,6 +157,12 @@ void store_stats(const struct store *s, struct store_stats *out)
 	out->segments = s->n_segs;
 	out->records = s->meta.next_offset;
 	rows_stats(s, out);
+}
+
+void store_set_segment_bytes(struct store *s, uint64_t bytes)
+{
+	AN(bytes && bytes <= STORE_SEGMENT_BYTES_MAX);
+	s->segment_bytes = bytes;
 }
 
 void store_raise_clock(struct store *s, uint64_t lamport)
@@ -232,8 +231,8 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	sindex_add(s, seg->index, seg->base, &f, off, recs, n, false);
 	AZ(s->assigned.len);
 	frame_cache_put(s, &f, &s->raw);
-	if (seg->raw_bytes >= s->cfg.segment_bytes ||
-	    (seg->end - seg->base) * SEGMENT_BYTES_PER_RECORD >= s->cfg.segment_bytes)
+	if (seg->raw_bytes >= s->segment_bytes ||
+	    (seg->end - seg->base) * SEGMENT_BYTES_PER_RECORD >= s->segment_bytes)
 		return segment_seal(s, seg, e);
 	return 0;
 }

@@ -4,7 +4,7 @@
  *
  * A record's key is the account or group whose inbox holds it. A segment is identified by its
  * base, the offset of its first record. Records are appended to the last (open) segment, and all
- * earlier ones are sealed.
+ * earlier ones are sealed. The oldest ones may be in a bucket instead (tier.h).
  *
  * The store is modified by applying Raft entries. Those are already durable in the journal, so
  * appends are not synced and modified rows stay in memory. A checkpoint, on the disk's helper
@@ -25,6 +25,7 @@
 #include "log/store/tree.h"
 
 #define ROW_TABLES 96
+#define STORE_SEGMENT_BYTES_MAX (1u << 30)
 
 struct store;
 
@@ -78,6 +79,10 @@ void store_root(const struct store *s, uint8_t out[32]);
 int store_append(struct store *s, uint64_t term, uint64_t index, struct record *recs, unsigned n,
 		 struct err *e);
 
+/* Replaces store_config.segment_bytes. All replicas must seal their segments at the same
+ * records. */
+void store_set_segment_bytes(struct store *s, uint64_t bytes);
+
 /* Raises the shard's Lamport clock to at least `lamport`. */
 void store_raise_clock(struct store *s, uint64_t lamport);
 /* Sets the Raft configuration that the entry at `index` established. `conf` is copied. */
@@ -104,6 +109,9 @@ void store_keep_leaf(struct store *s, uint64_t offset);
 
 /* Returns a reader of the stored hashes, for tree_read(). */
 struct tree_reader store_tree_reader(struct store *s);
+
+/* Returns the error of the latest reader if it has missed a hash that is in the bucket, or 0. */
+int store_tree_status(const struct store *s);
 
 /* ---- Retention: replicated state, changed only by applying entries ----------------------- */
 
@@ -160,8 +168,8 @@ uint32_t store_pending_deletes(const struct store *s);
 /* Returns the number of segment files that the last checkpoint failed to delete. */
 uint32_t store_failed_deletes(const struct store *s);
 
-/* Returns true if the files have no record before `end` that a trim or a requested compaction has
- * deleted, and the obsolete files are gone too. */
+/* Returns true if the files and the listed objects have no record before `end` that a trim or a
+ * requested compaction has deleted, and the obsolete files are gone too. */
 bool store_deletions_done(struct store *s, uint64_t end);
 
 /* Acquires or releases a counted hold that prevents file deletion, for example while a snapshot
@@ -171,8 +179,10 @@ void store_hold(struct store *s, bool on);
 struct store_segment {
 	uint64_t base, end;			/* Record offsets [base, end). */
 	uint64_t bytes;				/* File size without the footer. */
+	uint64_t time_ms;			/* Unix time of the last record, if it is sealed. */
 	uint32_t generation, target_generation; /* Compaction is due if the target is higher. */
 	bool sealed;
+	bool remote;  /* Only the bucket has it. */
 	bool durable; /* Sealed, and synced by a completed checkpoint. */
 };
 /* Return the number of segments, and the description or path of the i-th oldest. */
@@ -324,14 +334,12 @@ struct store_stats {
 };
 void store_stats(const struct store *s, struct store_stats *out);
 
-/* Hashes of the applied state, equal on all healthy replicas at the same index. Rows refer to
- * segments, so digests are comparable only if `layout` is equal; it differs between nodes that
- * have used different segment sizes. store_roots() hashes all dirty rows. */
+/* Hashes of the applied state, equal on all healthy replicas at the same index. store_roots()
+ * hashes all dirty rows. */
 struct store_roots {
 	uint64_t index, leaves;	     /* The applied Raft index; the number of records. */
 	uint8_t root[32], chain[32]; /* Merkle root and chain hash of the records. */
 	uint64_t digest;	     /* Sum of the row checksums. */
-	uint64_t layout;	     /* Hash of the trim offset and segment boundaries. */
 };
 void store_roots(const struct store *s, struct store_roots *out);
 

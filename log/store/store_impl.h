@@ -16,9 +16,11 @@ struct segment {
 	uint64_t base, end; /* Record offsets [base, end). */
 	uint64_t bytes;	    /* File size without the footer. */
 	uint64_t raw_bytes; /* Uncompressed size of its frames. */
+	uint64_t time_ms;   /* Unix time of its last record, once it is sealed. */
 	uint32_t generation;
 	uint32_t target_generation; /* Compaction is due if this exceeds `generation`. */
 	bool sealed, synced;
+	bool remote;	      /* It has no local files; see tier.h. */
 	bool skip_compaction; /* See store_compaction_skip(). */
 	struct disk_file *file;
 	struct sindex *index; /* Loaded on demand for a sealed segment. */
@@ -50,10 +52,15 @@ struct store {
 	/* The segments; see segments.h. */
 	struct segment *segs; /* Sorted by base. Only the last may be unsealed. */
 	uint32_t n_segs, cap_segs;
-	uint64_t next_number; /* Number of the next segment if the list is empty. */
-	uint64_t use_clock;   /* Counts segment accesses, for LRU eviction. */
-	bool new_files;	      /* A segment file was created since the last checkpoint. */
+	uint64_t segment_bytes; /* See store_set_segment_bytes(). */
+	uint64_t next_number;	/* Number of the next segment if the list is empty. */
+	uint64_t use_clock;	/* Counts segment accesses, for LRU eviction. */
+	bool new_files;		/* A segment file was created since the last checkpoint. */
 	bool nonblocking;
+
+	struct tier_cache *tier_cache; /* See store_set_tier_cache(). */
+	int tree_status;	       /* See store_tree_status(). */
+	struct map links; /* Remembered from the indexes of remote segments; see read.c. */
 
 	struct buf raw, out, io, leaves; /* Scratch buffers for encoding and reading frames. */
 	struct store_stats stats;

@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/codec/big_endian.h"
 #include "log/store/store_impl.h"
+#include "log/store/tier.h"
 
 #include <string.h>
 
@@ -70,22 +71,65 @@ uint64_t store_pruned_leaves(struct store *s)
 	return row ? get_u64(row) : 0;
 }
 
+static const uint8_t *leaf_row(struct store *s, uint64_t offset)
+{
+	uint8_t key[KEY_LEN];
+
+	row_key(key, 0, offset);
+	return row_get(s, T_STORE_TREE, key, KEY_LEN, NULL);
+}
+
+uint64_t tree_leaf_time(struct store *s, uint64_t offset)
+{
+	const uint8_t *row = leaf_row(s, offset);
+
+	return row ? get_u64(row + ROW_TIME) : 0;
+}
+
+void tree_delete_leaves(struct store *s, uint64_t base, uint64_t end)
+{
+	uint8_t key[KEY_LEN];
+
+	for (; base < end; base += TREE_ROW_HASHES) {
+		row_key(key, 0, base);
+		if (!is_kept(s, base))
+			row_del(s, T_STORE_TREE, key, KEY_LEN);
+	}
+}
+
 void store_prune_leaves(struct store *s, uint64_t before_ms)
 {
 	uint64_t first = store_pruned_leaves(s), next = first;
-	uint8_t key[KEY_LEN], *row;
+	struct tier_state tier = store_tier_state(s);
+	struct tier_object tile;
 
 	for (unsigned i = 0; i < PRUNE_ROWS_MAX && next + TREE_ROW_HASHES <= s->trim; i++) {
-		row_key(key, 0, next);
-		row = row_get(s, T_STORE_TREE, key, KEY_LEN, NULL);
-		if (row && get_u64(row + ROW_TIME) >= before_ms)
+		if (next < tier.tiles_end &&
+		    store_get_object(s, TIER_TILE, next - next % tier.tile, &tile)) {
+			if (tile.end > s->trim || tile.time_ms >= before_ms)
+				break;
+			tier_drop(s, TIER_TILE, tile.base);
+			next = tile.end;
+			continue;
+		}
+		if (tree_leaf_time(s, next) >= before_ms)
 			break;
-		if (!is_kept(s, next))
-			row_del(s, T_STORE_TREE, key, KEY_LEN);
+		tree_delete_leaves(s, next, next + TREE_ROW_HASHES);
 		next += TREE_ROW_HASHES;
 	}
 	if (next != first)
 		put_u64(row_put(s, T_STORE_TREE, "pruned", 6, 8), next);
+}
+
+void store_read_tile(struct store *s, const struct tier_object *o, struct buf *out)
+{
+	static const uint8_t pruned[ROW_TIME];
+
+	for (uint64_t offset = o->base; offset < o->end; offset += TREE_ROW_HASHES) {
+		const uint8_t *row = leaf_row(s, offset);
+
+		buf_put(out, row ? row : pruned, ROW_TIME);
+	}
 }
 
 /* ---- Reading ----------------------------------------------------------------------------- */
@@ -123,14 +167,51 @@ void tree_read(void *reader, unsigned level, uint64_t i, tlog_hash out)
 	r->missing = true;
 }
 
+void tree_row_of_leaves(struct buf *out, const void *leaves)
+{
+	buf_clear(out);
+	buf_put(out, leaves, ROW_TIME);
+	buf_u64(out, 0);
+}
+
+static const void *get_remote_row(struct store *s, uint64_t offset, uint32_t *len)
+{
+	struct tier_state tier = store_tier_state(s);
+	uint8_t leaves[ROW_TIME];
+	struct tier_object tile;
+	int rv;
+
+	if (offset >= tier.tiles_end ||
+	    !store_get_object(s, TIER_TILE, offset - offset % tier.tile, &tile))
+		return NULL;
+	rv = tier_read(s, &tile, leaves, sizeof leaves, (offset - tile.base) * SHA256_LEN, NULL);
+	if (rv) {
+		s->tree_status = rv;
+		return NULL;
+	}
+	tree_row_of_leaves(&s->out, leaves);
+	*len = ROW_LEN;
+	return s->out.data;
+}
+
 static const void *get_row(void *arg, const void *key, unsigned klen, uint32_t *len)
 {
-	return row_get(arg, T_STORE_TREE, key, klen, len);
+	const void *row = row_get(arg, T_STORE_TREE, key, klen, len);
+	const uint8_t *level = key;
+
+	return row || *level ? row :
+			       get_remote_row(arg, get_be64(level + 1) * TREE_ROW_HASHES, len);
 }
 
 struct tree_reader store_tree_reader(struct store *s)
 {
+	s->tree_status = 0;
 	return (struct tree_reader){ .get = get_row, .arg = s };
+}
+
+int store_tree_status(const struct store *s)
+{
+	return s->tree_status;
 }
 
 /* ---- The root of a prefix ------------------------------------------------------------------- */

@@ -10,10 +10,12 @@
  *   "pruned"             the offset before which leaf hashes have been deleted (u64)
  *
  * `level` is a multiple of TREE_ROW_HEIGHT; the levels in between are computed. Unused slots
- * are zero. Only leaf hashes are deleted; the higher levels are kept forever. */
+ * are zero. Only leaf hashes are deleted or moved to a bucket (tier.h); the higher levels are kept
+ * forever. */
 #ifndef QUIPU_LOG_STORE_TREE_H
 #define QUIPU_LOG_STORE_TREE_H
 
+#include "base/buf.h"
 #include "base/crypto/tlog.h"
 
 #define TREE_ROW_HEIGHT 4
@@ -45,7 +47,17 @@ void tree_prefix_add_row(struct tree_prefix *p, const void *key, unsigned klen, 
 /* Returns false if a required hash is not stored, or if the prefix is empty. */
 bool tree_prefix_root(struct tree_prefix *p, tlog_hash out);
 
+/* A tile of tiered storage has the leaves of consecutive rows. Replaces `out` with the value of the
+ * row that has the given TREE_ROW_HASHES leaves. */
+void tree_row_of_leaves(struct buf *out, const void *leaves);
+
 struct store;
+
+/* Deletes the rows of the leaves [base, end), except for those that are kept. */
+void tree_delete_leaves(struct store *s, uint64_t base, uint64_t end);
+
+/* Returns the Unix time of the row that has a leaf, or 0 if there is no such row. */
+uint64_t tree_leaf_time(struct store *s, uint64_t offset);
 
 /* Extends the tree of a store by n leaf hashes, and stores the new hashes. For store_append(). */
 void tree_append(struct store *s, const uint8_t *leaves, unsigned n);

@@ -72,6 +72,19 @@ static void on_timer(uv_timer_t *timer)
 	c->on_wait(c->arg);
 }
 
+void s3_client_abort(struct s3_client *c)
+{
+	if (c->done)
+		return;
+	s3_cancel_request(&c->job);
+	finish_request(&c->job, err_set(&c->job.err, ERR_CLOSED, "the request was aborted"));
+}
+
+int s3_client_reload(struct s3_client *c, struct err *e)
+{
+	return s3_reload(&c->job.s3->store, e);
+}
+
 /* Sends the request and waits for its response. `operation` is a verb for the error message. */
 static int send_request(struct s3_client *c, const char *operation, struct err *e)
 {
@@ -100,19 +113,19 @@ static void on_list(struct s3_job *job, unsigned status, const struct buf *body)
 		finish_request(job, 0);
 }
 
-int s3_client_list(struct s3_client *c, int (*cb)(void *arg, const char *name, struct err *e),
-		   void *arg, struct err *e)
+int s3_client_list(struct s3_client *c, const char *directory,
+		   int (*cb)(void *arg, const char *name, struct err *e), void *arg, struct err *e)
 {
 	struct s3_job *job = &c->job;
-	const char *prefix = job->s3->config.prefix;
-	size_t n = strlen(prefix);
-	char after[S3_TEXT_MAX] = "";
+	char prefix[S3_TEXT_MAX], after[S3_TEXT_MAX] = "";
+	size_t n = (size_t)snprintf(prefix, sizeof prefix, "%s%.64s", job->s3->config.prefix,
+				    directory);
 
 	for (;;) {
 		const char *key = "";
 		int rv;
 
-		s3_begin_list(job, after, on_list);
+		s3_begin_list(job, prefix, after, on_list);
 		rv = send_request(c, "list", e);
 		for (size_t at = 0; !rv && at < c->page.keys.len; at += strlen(key) + 1) {
 			key = (char *)c->page.keys.data + at;

@@ -1,4 +1,5 @@
-/* Blocking access to the objects under a prefix of an S3 bucket, for command-line tools.
+/* Blocking access to the objects under a prefix of an S3 bucket, for command-line tools and for
+ * the threads of tiered storage.
  *
  * Unlike in the media store (s3.h), objects may have any name and may be replaced, and the prefix
  * has no ownership marker. Requests are signed and retried in the same way. Names are relative to
@@ -17,9 +18,16 @@ int s3_client_open(struct s3_client **out, const char *url, void (*on_wait)(void
 		   struct err *e);
 void s3_client_close(struct s3_client *c);
 
-/* Calls `cb` for each object. An error of `cb` ends the listing and is returned. */
-int s3_client_list(struct s3_client *c, int (*cb)(void *arg, const char *name, struct err *e),
-		   void *arg, struct err *e);
+/* Fails the pending request with ERR_CLOSED. Call it from on_wait(). */
+void s3_client_abort(struct s3_client *c);
+
+/* Like s3_reload(). */
+int s3_client_reload(struct s3_client *c, struct err *e);
+
+/* Calls `cb` for each object in `directory`, which is empty or ends with a slash, and which is not
+ * part of the names. An error of `cb` ends the listing and is returned. */
+int s3_client_list(struct s3_client *c, const char *directory,
+		   int (*cb)(void *arg, const char *name, struct err *e), void *arg, struct err *e);
 
 /* Appends up to `max` bytes (at least 1) from `offset` to `out`, and sets *size to the size of the
  * object. Returns ERR_NOT_FOUND if the object does not exist. */

@@ -69,7 +69,7 @@ void s3_add_query(struct s3_job *job, const char *name, const char *value)
 	job->request.query[job->request.n_query++] = (struct sigv4_pair){ name, value };
 }
 
-void s3_begin_list(struct s3_job *job, const char *after, s3_response_cb done)
+void s3_begin_list(struct s3_job *job, const char *prefix, const char *after, s3_response_cb done)
 {
 	struct s3_request *request = s3_begin_request(job, "GET", NULL, done);
 
@@ -78,8 +78,8 @@ void s3_begin_list(struct s3_job *job, const char *after, s3_response_cb done)
 	static_assert(MEDIA_LIST_MAX == 1000, "max-keys must match");
 	s3_add_query(job, "max-keys", "1000");
 	s3_add_query(job, "encoding-type", "url");
-	if (*job->s3->config.prefix)
-		s3_add_query(job, "prefix", job->s3->config.prefix);
+	if (*prefix)
+		s3_add_query(job, "prefix", prefix);
 	if (*after)
 		s3_add_query(job, "start-after", after);
 }

@@ -123,8 +123,9 @@ void s3_finish(struct s3_job *job, int status);
 struct s3_request *s3_begin_request(struct s3_job *job, const char *method, const char *name,
 				    s3_response_cb done);
 
-/* Like s3_begin_request(), for the page of the prefix's listing that follows the key `after`. */
-void s3_begin_list(struct s3_job *job, const char *after, s3_response_cb done);
+/* Like s3_begin_request(), for the page that follows the key `after` in the listing of the keys
+ * that start with `prefix`. Both are borrowed. */
+void s3_begin_list(struct s3_job *job, const char *prefix, const char *after, s3_response_cb done);
 
 /* Frees the buffers of the job's requests, but not the job itself. */
 void s3_job_release(struct s3_job *job);

@@ -56,7 +56,7 @@ static void list_next(struct s3_job *job)
 {
 	struct listing *list = job->state;
 
-	s3_begin_list(job, list->after, on_list);
+	s3_begin_list(job, job->s3->config.prefix, list->after, on_list);
 	s3_send(job);
 }
 

@@ -5,6 +5,7 @@
 #include "consensus/fsm/erasure.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
+#include "consensus/tier/tier.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
 
@@ -38,7 +39,7 @@ static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_k
 	if (!size || audit_is_attested(m, node, size, audit_get_state(m).signers_version) ||
 	    !audit_get_signers(m, &set) || !is_member(&set, node, key))
 		return true;
-	if (!store_deletions_done(m->store, size))
+	if (!tier_deletions_done(a->node, m->shard, size))
 		return false;
 	msglog_attestation_put(&note, &set, size, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);

@@ -312,6 +312,8 @@ OP_HANDLER(audit_read_signers)
 /* Returns the contents of ctx->scratch in `out`, unless they depend on an expired hash. */
 static int finish_read(const struct tree_reader *tree, struct op_context *ctx, struct bytes *out)
 {
+	if (store_tree_status(tree->arg))
+		return err_set(ctx->err, store_tree_status(tree->arg), "cannot read leaf hashes");
 	if (tree->missing)
 		return ST_TRUNCATED;
 	*out = buf_bytes(&ctx->scratch);

@@ -5,6 +5,7 @@
 #include "services/chat/group_copy.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
+#include "log/store/tier.h"
 #include "services/account/account_fsm.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/quota_fsm.h"
@@ -37,7 +38,8 @@ bool chat_fanout_keeps_up(struct fsm *m, uint64_t lag_ms)
 	if (consumer_fsm_is_paused(m, "fanout"))
 		return false;
 	return !chat_fanout_pending(m, &committed, &end) ||
-	       (!store_read(m->store, committed, 1, read_time, &oldest_ms, &e) &&
+	       (committed >= store_tier_state(m->store).cold_end &&
+		!store_read(m->store, committed, 1, read_time, &oldest_ms, &e) &&
 		oldest_ms + lag_ms >= m->time_ms);
 }
 

@@ -55,9 +55,12 @@ static int replace_previous_session(struct node *node, uint32_t shard, const str
 static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *sub,
 			struct fsm_result *start, struct buf *data)
 {
+	const struct device_row *device =
+		sub->next_seq ? NULL : account_get_device_row(fsm, sub->key, sub->reader);
 	/* The position after the highest possible cursor is outside the range of the query. */
-	struct account_get_request request = { sub->key, sub->reader,
-					       min_u64(sub->next_seq, U53_MAX) };
+	struct account_get_request request = {
+		sub->key, sub->reader, min_u64(device ? device->cursor + 1 : sub->next_seq, U53_MAX)
+	};
 	struct account_get_response account;
 	struct buf encoded = BUF_INIT;
 	struct err e = { 0 };

@@ -14,6 +14,7 @@
  * Records are pooled by origin: POOL_CONTACTS, POOL_GROUPS (accepted groups), POOL_REQUESTS (what
  * non-contacts send for the user to see) and POOL_QUIET (their receipts, keys and group events). */
 #include "services/chat/mailbox.h"
+#include "log/store/tier.h"
 #include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
 
@@ -189,6 +190,9 @@ int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e)
 	inbox_floor = row->floor;
 	if (flags >> ACCOUNT_TRIMS_SHIFT == shifted_trims >> ACCOUNT_TRIMS_SHIFT)
 		return 0; /* no trim since the previous call */
+	/* The indexes of cold segments cannot be read here. */
+	if (store_key_may_be_cold(m->store, account))
+		return 0;
 	rv = store_key_oldest(m->store, account, inbox_floor + 1, &oldest_retained, e);
 	if (rv)
 		return rv;

@@ -17,6 +17,7 @@
 #include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "base/proto/send_lane.h"
+#include "log/store/tier.h"
 #include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
 #include "services/chat/dedupe.h"
@@ -58,7 +59,7 @@ static bool on_original_record(void *arg, const struct record *rec)
 }
 
 /* Returns the original acknowledgement, or ST_SEQ_CONFLICT if the sequence number was used for
- * another message. The original record may be trimmed, in this batch, or in the log. */
+ * another message. The original record may be trimmed or cold, in this batch, or in the log. */
 static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64_t offset,
 				 struct send_result *r, struct err *e)
 {
@@ -71,7 +72,7 @@ static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64
 		r->status = ST_ELSEWHERE;
 		return 0;
 	}
-	if (offset < store_trim_offset(m->store)) {
+	if (offset < store_trim_offset(m->store) || offset < store_tier_state(m->store).cold_end) {
 		const uint8_t *saved = dedupe_result_find(m, s->from, s->device,
 							  s->seq << 1 | s->part);
 

@@ -26,7 +26,7 @@ static struct s3_backend *to_s3(struct backup_backend *b)
 
 static int bucket_list(struct backup_backend *b, backup_list_cb *cb, void *arg, struct err *e)
 {
-	return s3_client_list(to_s3(b)->client, cb, arg, e);
+	return s3_client_list(to_s3(b)->client, "", cb, arg, e);
 }
 
 static int bucket_read(struct backup_backend *b, const char *path, uint64_t offset, size_t max,

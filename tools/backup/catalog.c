@@ -39,9 +39,15 @@ void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_P
 		 g->sealed ? "" : ".open", suffix);
 }
 
+void backup_object_name(uint32_t shard, const struct tier_object *o, char out[BACKUP_PATH_MAX])
+{
+	snprintf(out, BACKUP_PATH_MAX, "%04u/seg/%016" PRIx64 ".%016" PRIx64 ".obj", shard,
+		 o->number, xxh3(o, tier_object_bytes(o).len));
+}
+
 bool backup_is_snapshot_file(const char *path)
 {
-	static const char *const suffixes[] = { ".snap", ".seg", ".idx", ".part" };
+	static const char *const suffixes[] = { ".snap", ".seg", ".idx", ".obj", ".part" };
 	const char *name, *suffix = strrchr(path, '.');
 
 	if (strspn(path, "0123456789") != 4 || path[4] != '/' || !suffix)

@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "log/snapshot/snapshot.h"
+#include "log/tier/object.h"
 
 #include <jansson.h>
 
@@ -26,6 +27,9 @@ typedef int backup_list_cb(void *arg, const char *path, struct err *e);
  * backups incremental, and a changed file never replaces one that an earlier catalog lists. */
 void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_PATH_MAX]);
 void backup_manifest_name(const struct snap_manifest *m, char out[BACKUP_PATH_MAX]);
+/* The same for an object of tiered storage that the snapshot's rows list. In the catalog, the
+ * objects follow the snapshot's files. */
+void backup_object_name(uint32_t shard, const struct tier_object *o, char out[BACKUP_PATH_MAX]);
 
 /* Returns true if `path` has the form of a snapshot file in a backup, or of its temporary file. */
 bool backup_is_snapshot_file(const char *path);

@@ -8,6 +8,7 @@
 #include "base/minmax.h"
 #include "consensus/fsm/fsm.h"
 #include "log/store/row_format.h"
+#include "log/store/tier.h"
 #include "tools/backup/check.h"
 
 #include <inttypes.h>
@@ -23,6 +24,7 @@ struct file_pass {
 	size_t used; /* bytes of `block` that the verifier has read */
 	struct tree_prefix previous, current;
 	uint64_t history;
+	struct buf *objects;
 };
 
 static int next_block(struct file_pass *p)
@@ -60,6 +62,8 @@ static void on_row(void *arg, unsigned table, const void *key, unsigned klen, co
 	if (table == SYSTEM_TABLE_META && klen == strlen(FSM_HISTORY_KEY) &&
 	    !memcmp(key, FSM_HISTORY_KEY, klen) && vlen == sizeof p->history)
 		p->history = get_u64(val);
+	if (table == T_STORE_TIER && klen == TIER_KEY_LEN && p->objects)
+		buf_lv(p->objects, val, vlen);
 	if (table != T_STORE_TREE)
 		return;
 	tree_prefix_add_row(&p->previous, key, klen, val, vlen);
@@ -124,6 +128,9 @@ static int verify_file(struct backup_check *c, struct file_pass *p, struct err *
 	char path[BACKUP_PATH_MAX];
 	tlog_hash root;
 
+	p->objects = c->file ? NULL : c->objects;
+	if (p->objects)
+		buf_clear(p->objects);
 	p->previous.size = previous_records(c);
 	p->current.size = c->manifest->leaves;
 	if (snap_verify_file(c->manifest, (uint32_t)c->file, &stream, e)) {
@@ -135,10 +142,27 @@ static int verify_file(struct backup_check *c, struct file_pass *p, struct err *
 		return 0;
 	if (!continues_history(c, &p->previous))
 		return refuse_history(c, e);
+	c->has_checked_rows = true;
 	snprintf(c->history, sizeof c->history, "%016" PRIx64, p->history);
 	if (aligned_root(&p->current, root))
 		hex_encode(c->aligned_root, root, SHA256_LEN);
 	return 0;
+}
+
+static int verify_object(const struct tier_object *o, struct file_pass *p, struct err *e)
+{
+	struct buf block = BUF_INIT;
+	int rv = 0;
+
+	for (uint32_t i = 0; !rv && i < o->n_blocks; i++) {
+		buf_clear(&block);
+		rv = read_bytes(p, buf_extend(&block, tier_block_bytes(o, i)),
+				tier_block_bytes(o, i), e);
+		if (!rv && tier_verify_block(o, i, buf_bytes(&block), e))
+			rv = e->code = ERR_CORRUPT;
+	}
+	buf_release(&block);
+	return rv;
 }
 
 int backup_check_file(struct backup_check *check, uint64_t bytes, backup_source_cb *source,
@@ -147,7 +171,9 @@ int backup_check_file(struct backup_check *check, uint64_t bytes, backup_source_
 	struct file_pass p = { .source = source, .arg = arg };
 	int rv = 0;
 
-	if (check && check->file >= 0 && check->file < snap_files(check->manifest))
+	if (check && check->object)
+		rv = verify_object(check->object, &p, e);
+	else if (check && check->file >= 0 && check->file < snap_files(check->manifest))
 		rv = verify_file(check, &p, e);
 	while (!rv && p.offset < bytes)
 		rv = next_block(&p);

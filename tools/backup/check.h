@@ -13,13 +13,16 @@
  * none beyond its expected size. Returns 0 or an error code. */
 typedef int backup_source_cb(void *arg, uint64_t offset, struct buf *out, struct err *e);
 
-/* The caller sets the first three fields and zeroes the others. */
+/* The caller sets the first four fields and zeroes the others. */
 struct backup_check {
 	const struct snap_manifest *manifest;
 	const json_t *previous; /* the shard's entry in the catalog to be replaced, or NULL */
 	json_int_t file;	/* number of the file to check next; -1 is the manifest */
+	const struct tier_object *object; /* if set, the next file is this object instead */
 
 	/* Results of checking file 0. */
+	struct buf *objects; /* if set, receives the stored form of each object with buf_lv() */
+	bool has_checked_rows;
 	char aligned_root[BACKUP_SHA]; /* for the catalog; empty if unknown */
 	char history[17];	       /* fsm_history() in hexadecimal, for the catalog */
 	bool history_unknown;	       /* the snapshot has no hash to compare with `previous` */

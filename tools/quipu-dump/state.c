@@ -26,6 +26,8 @@ static const char *table_name(unsigned t)
 		return "log-start";
 	case T_STORE_COMPACTION:
 		return "compaction";
+	case T_STORE_TIER:
+		return "tier";
 	case T_STORE_TREE:
 		return "tree";
 	case T_STORE_PENDING_DELETE:

@@ -23,10 +23,12 @@
 #include "consensus/node_info.h"
 #include "consensus/retention/retention.h"
 #include "consensus/shard/shard_threads.h"
+#include "consensus/tier/tier.h"
 #include "consensus/transport/peer.h"
 #include "gateway/gateway.h"
 #include "gateway/net/io.h"
 #include "log/meta/node_meta.h"
+#include "media/bucket.h"
 #include "services/account/quota.h"
 #include "tools/quipud/options.h"
 #include "tools/quipud/platform.h"
@@ -58,6 +60,7 @@ struct quipud {
 	struct recovery_marker recovered; /* describes an earlier unsafe recovery, if any */
 	struct peers peers;
 	struct disk *disk;
+	struct bucket *buckets[TIER_BUCKETS];
 	struct net *net;
 	struct shard_threads *shard_threads; /* NULL if the main loop applies entries */
 	struct node *node;
@@ -418,6 +421,7 @@ static int open_node(struct quipud *q, struct err *e)
 			       .rate = c->retain.rate,
 			       .roll_ms = c->retain.roll_age_s * 1000,
 			       .min_live_percent = RETENTION_MIN_LIVE_PERCENT },
+		.tier = { c->tier.age_s * 1000, c->cache.tier, TIER_MIN_BLOCK_BYTES },
 		.max_downtime_ms = c->clock.max_downtime_s * 1000,
 		.scrub = { .interval_ms = c->scrub.interval_s * 1000, .rate = c->scrub.rate },
 		.consistency_check_ms = c->scrub.consistency_interval_s * 1000,
@@ -435,6 +439,7 @@ static int open_node(struct quipud *q, struct err *e)
 		.kv = &kv_lmdb,
 		.net = q->net,
 		.shard_threads = q->shard_threads,
+		.buckets = q->buckets[0] ? q->buckets : NULL,
 		.clock = &clock_real,
 		.rand = &rand_real,
 		.thread_cpu_us = process_thread_cpu_us,
@@ -460,9 +465,26 @@ static int open_node(struct quipud *q, struct err *e)
 	return 0;
 }
 
+static int open_buckets(struct quipud *q, struct err *e)
+{
+	for (unsigned i = 0; *q->conf.tier.location && i < TIER_BUCKETS; i++)
+		if (bucket_open(&q->buckets[i], q->conf.tier.location, &q->loop, e))
+			return err_wrap(e, "tier.location");
+	return 0;
+}
+
+static void close_buckets(struct quipud *q)
+{
+	for (unsigned i = 0; i < TIER_BUCKETS; i++)
+		bucket_interrupt(q->buckets[i]);
+	for (unsigned i = 0; i < TIER_BUCKETS; i++)
+		bucket_close(q->buckets[i]);
+}
+
 static int start_node(struct quipud *q, struct err *e)
 {
-	if (open_disk(q, e) || open_transport(q, e) || learn_shard_count(q, e))
+	if (open_disk(q, e) || open_buckets(q, e) || open_transport(q, e) ||
+	    learn_shard_count(q, e))
 		return e->code;
 	if (conf_shard_loops(&q->conf) &&
 	    shard_threads_open(&q->shard_threads, &q->loop, conf_shard_loops(&q->conf), e))
@@ -573,6 +595,7 @@ static int serve(struct quipud *q)
 	else if (q->roles)
 		run_loop(q);
 	shard_threads_close(q->shard_threads);
+	close_buckets(q);
 	roles_close(q->roles);
 	q->roles = NULL;
 	if (q->net)

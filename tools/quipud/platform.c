@@ -5,6 +5,7 @@
 #include "base/os/fetch.h"
 #include "base/os/process.h"
 #include "base/server/logf.h"
+#include "consensus/runtime/config.h"
 #include "consensus/transport/peer.h"
 #include "gateway/net/io.h"
 #include "tools/quipud/platform.h"
@@ -102,7 +103,7 @@ bool platform_has_peer_thread(const struct conf *c)
 int platform_check_limits(const struct conf *c, struct err *e)
 {
 	unsigned threads = THREADS_NEEDED + (unsigned)c->node.loops - 1 +
-			   platform_has_peer_thread(c);
+			   platform_has_peer_thread(c) + (*c->tier.location ? TIER_BUCKETS : 0);
 	int rv = check_file_size(c, e);
 
 	return rv ? rv : process_check_threads(threads, e);
@@ -138,6 +139,7 @@ void platform_wait_for_own_name(const struct conf *c)
 #define FDS_PER_SHARD 24     /* state store, segments and directory syncs */
 #define FDS_OTHER 96	     /* peers, admin socket, threads and temporary files */
 #define FDS_PER_LOOP 6	     /* libuv's own */
+#define FDS_PER_BUCKET 12    /* a connection of tiered storage: its loop, socket and files */
 #define FDS_ADMIN_PORT 64    /* connections and handshakes */
 #define FDS_PER_TLS_CLIENT 3 /* the client's socket and the TLS proxy's socket pair */
 
@@ -155,6 +157,7 @@ static uint64_t reserved_descriptors(const struct conf *c, uint64_t shards)
 {
 	uint64_t for_log = shards * FDS_PER_SHARD + c->journal.max / c->journal.file_size +
 			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0) +
+			   (*c->tier.location ? TIER_BUCKETS * FDS_PER_BUCKET : 0) +
 			   (*c->admin.listen ? FDS_ADMIN_PORT : 0);
 
 	return FDS_OTHER + IO_PROBE_SLOTS * FDS_PER_TLS_CLIENT +

@@ -5,6 +5,7 @@
  *   backup-shard  Pins a local snapshot that includes this index, and returns its manifest. The
  *                 client repeats the command until the response has "ready": true.
  *   backup-read   Returns a byte range of a file of the pinned snapshot.
+ *   backup-object The same for an object of tiered storage that the snapshot lists.
  *   backup-end    Unpins the snapshot.
  *
  * Only "backup" is recorded for auditors, so a connection must send it before it can read files.
@@ -20,8 +21,10 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/node_info.h"
 #include "consensus/replica/snapshot_sender.h"
+#include "consensus/tier/tier.h"
 #include "gateway/admin/commands.h"
 #include "log/snapshot/snapshot.h"
+#include "log/store/tier.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -132,6 +135,16 @@ struct file_read {
 	struct err err;
 };
 
+static void encode_data(struct file_read *job, const uint8_t *data)
+{
+	struct json_writer w = json_writer_open(&job->response);
+
+	json_put_bool(&w, "ok", true);
+	json_put_base64url(&w, "data", data, job->length);
+	json_writer_close(&w);
+	buf_u8(&job->response, '\n');
+}
+
 static void read_file(uv_work_t *work)
 {
 	struct file_read *job = work->data;
@@ -144,12 +157,7 @@ static void read_file(uv_work_t *work)
 	} else if ((uint64_t)n != job->length) {
 		err_set(&job->err, ERR_CORRUPT, "cannot read %s: the file is truncated", job->path);
 	} else {
-		struct json_writer w = json_writer_open(&job->response);
-
-		json_put_bool(&w, "ok", true);
-		json_put_base64url(&w, "data", data, job->length);
-		json_writer_close(&w);
-		buf_u8(&job->response, '\n');
+		encode_data(job, data);
 	}
 	if (fd >= 0)
 		close(fd);
@@ -194,14 +202,11 @@ static void cancel_read(struct admin_req *r)
 	uv_cancel((uv_req_t *)&job->work); /* fails harmlessly if the read has begun */
 }
 
-/* Validates the request against the manifest, and fills in `job`. */
-static bool parse_read(struct admin_req *r, struct file_read *job)
+static bool parse_snapshot(struct admin_req *r, struct file_read *job,
+			   struct node_backup_info *info)
 {
 	const char *id_text = json_string_value(json_object_get(r->in, "snapshot"));
-	struct node_backup_info info;
-	uint64_t file, size;
 	uint8_t id[8];
-	char path[96];
 
 	if (!id_text || !hex_decode(id, sizeof id, id_text)) {
 		admin_fail(r, "bad-request",
@@ -209,14 +214,37 @@ static bool parse_read(struct admin_req *r, struct file_read *job)
 		return false;
 	}
 	job->snapshot = get_be64(id);
-	if (!admin_require_shard(r, &job->shard) ||
-	    !require_pinned(r, job->shard, job->snapshot, &info) ||
-	    !admin_require_uint(r, "file", 0, snap_files(info.manifest) - 1, &file))
-		return false;
-	size = snap_file_bytes(info.manifest, (uint32_t)file);
-	if (!admin_require_uint(r, "offset", 0, size, &job->offset) ||
-	    !admin_require_uint(r, "length", 1, min_u64(size - job->offset, ADMIN_BACKUP_READ_MAX),
-				&job->length))
+	return admin_require_shard(r, &job->shard) &&
+	       require_pinned(r, job->shard, job->snapshot, info);
+}
+
+static bool parse_range(struct admin_req *r, struct file_read *job, uint64_t size)
+{
+	return admin_require_uint(r, "offset", 0, size, &job->offset) &&
+	       admin_require_uint(r, "length", 1,
+				  min_u64(size - job->offset, ADMIN_BACKUP_READ_MAX), &job->length);
+}
+
+static bool admit_read(struct admin_req *r, uint64_t length)
+{
+	if (admin_backlog(r) <= READ_BACKLOG_MAX &&
+	    node_backup_admit(r->env->node, (uint32_t)length))
+		return true;
+	admin_fail(r, "busy", "too many reads are pending, or snapshot.rate is exceeded");
+	return false;
+}
+
+/* Validates the request against the manifest, and fills in `job`. */
+static bool parse_read(struct admin_req *r, struct file_read *job)
+{
+	struct node_backup_info info;
+	uint64_t file;
+	char path[96];
+
+	if (!parse_snapshot(r, job, &info) ||
+	    !admin_require_uint(r, "file", 0, snap_files(info.manifest) - 1, &file) ||
+	    !parse_range(r, job, snap_file_bytes(info.manifest, (uint32_t)file)) ||
+	    !admit_read(r, job->length))
 		return false;
 	snap_file_path(info.manifest, (uint32_t)file, info.generation, path, sizeof path);
 	job->path = xasprintf("%s/%s", r->env->conf->node.data, path);
@@ -229,18 +257,47 @@ void admin_backup_read(struct admin_req *r)
 
 	if (!admin_require_backup(r) || !parse_read(r, &parsed))
 		return;
-	if (admin_backlog(r) > READ_BACKLOG_MAX ||
-	    !node_backup_admit(r->env->node, (uint32_t)parsed.length)) {
-		free(parsed.path);
-		admin_fail(r, "busy", "too many reads are pending, or snapshot.rate is exceeded");
-		return;
-	}
 	job = xmalloc(sizeof *job);
 	*job = parsed;
 	job->work.data = job;
 	r->state = job;
 	r->cleanup = cancel_read;
 	AZ(uv_queue_work(r->env->loop, &job->work, read_file, on_file_read));
+}
+
+/* A block that is not in the cache is reported as "busy", and loaded for the client's retry. */
+void admin_backup_object(struct admin_req *r)
+{
+	struct file_read job = { 0 };
+	struct node_backup_info info;
+	uint64_t kind, base, number;
+	struct tier_object o;
+	struct fsm *m;
+	uint8_t *data;
+
+	if (!admin_require_backup(r) || !parse_snapshot(r, &job, &info) ||
+	    !admin_require_uint(r, "kind", TIER_SEGMENT, TIER_TILE, &kind) ||
+	    !admin_require_uint(r, "base", 0, U53_MAX, &base) ||
+	    !admin_require_uint(r, "number", 1, U53_MAX, &number))
+		return;
+	m = node_local_fsm(r->env->node, job.shard);
+	if (!m || !store_get_object(m->store, (enum tier_kind)kind, base, &o) ||
+	    o.number != number) {
+		admin_fail(r, "not-found", "shard %u has deleted or replaced the object",
+			   job.shard);
+		return;
+	}
+	if (!parse_range(r, &job, o.bytes))
+		return;
+	data = xmalloc(job.length);
+	if (tier_read_object(r->env->node, &o, data, job.length, job.offset, &job.err)) {
+		admin_fail(r, "busy", "%s", job.err.msg);
+	} else if (admit_read(r, job.length)) {
+		encode_data(&job, data);
+		admin_respond_encoded(r, &job.response);
+	}
+	buf_release(&job.response);
+	free(data);
 }
 
 void admin_backup_end(struct admin_req *r)

@@ -35,6 +35,7 @@ void admin_retention(struct admin_req *r)
 		admin_set_uint(s, "records", ri.records);
 		admin_set_uint(s, "segments", ri.segments);
 		admin_set_uint(s, "bytes", ri.bytes);
+		admin_set_uint(s, "remote_bytes", ri.remote_bytes);
 		admin_set_uint(s, "content", ri.content);
 		admin_set_uint(s, "live", ri.live);
 		admin_set_uint(s, "held", ri.held);

@@ -197,7 +197,7 @@ static int64_t segment_bytes(struct kafka_request *r, const struct store *store)
 	kafka_charge(r, KAFKA_COST_STEP + (size_t)COST_SEGMENT * store_segments(store));
 	for (uint32_t i = 0; i < store_segments(store); i++) {
 		store_segment_info(store, i, &segment);
-		bytes += segment.bytes;
+		bytes += segment.remote ? 0 : segment.bytes;
 	}
 	return (int64_t)bytes;
 }

@@ -22,10 +22,10 @@ enum { NODES = 3, SHARDS = 2, SECOND = 1000000 };
 
 /* ---- Evaluation ---- */
 
-/* Evaluates a poll. Character i of each string stands for the log hash, row digest and row layout
+/* Evaluates a poll. Character i of each string stands for the log hash and the row digest
  * of node i + 1. In `logs`, '.' is an unresponsive node and a lowercase letter is a standby. The
  * results are bit masks of node IDs, so 14 means nodes 1 to 3. */
-static struct consistency_result evaluate(const char *logs, const char *rows, const char *layouts)
+static struct consistency_result evaluate(const char *logs, const char *rows)
 {
 	struct consistency_poll p = { 0 };
 	struct consistency_result res;
@@ -39,7 +39,6 @@ static struct consistency_result evaluate(const char *logs, const char *rows, co
 		p.replicas[p.n].roots.index = 7;
 		p.replicas[p.n].roots.root[0] = (uint8_t)(standby ? logs[p.n] - 32 : logs[p.n]);
 		p.replicas[p.n].roots.digest = (uint64_t)rows[p.n];
-		p.replicas[p.n].roots.layout = (uint64_t)layouts[p.n];
 	}
 	consistency_evaluate(&p, &res);
 	return res;
@@ -50,44 +49,39 @@ static void test_majority_decides_which_replicas_differ(void **state)
 	struct consistency_result r;
 
 	(void)state;
-	r = evaluate("AAA", "111", "xxx");
+	r = evaluate("AAA", "111");
 	assert_true(node_set_mask(r.same) == 14 && !node_set_mask(r.differ) &&
 		    !node_set_mask(r.unresponsive) && !r.diverged);
-	r = evaluate("ABA", "111", "xxx");
+	r = evaluate("ABA", "111");
 	assert_true(node_set_mask(r.same) == 10 && node_set_mask(r.differ) == 4 && !r.diverged);
-	r = evaluate("AAA", "121", "xxx");
+	r = evaluate("AAA", "121");
 	assert_true(node_set_mask(r.same) == 10 && node_set_mask(r.differ) == 4 && !r.diverged);
-	/* Row digests with different layouts are not compared. */
-	r = evaluate("AAA", "121", "xyx");
-	assert_true(node_set_mask(r.same) == 14 && !node_set_mask(r.differ));
-	r = evaluate("AAA", "123", "xyz");
-	assert_true(node_set_mask(r.same) == 14 && !node_set_mask(r.differ) && !r.diverged);
 	/* A tie is left undecided while a voter is unresponsive. */
-	r = evaluate("AB.", "111", "xxx");
+	r = evaluate("AB.", "111");
 	assert_true(!node_set_mask(r.same) && !node_set_mask(r.differ) &&
 		    node_set_mask(r.unresponsive) == 8 && !r.diverged);
-	r = evaluate("AA.", "12.", "xx.");
+	r = evaluate("AA.", "12.");
 	assert_true(node_set_mask(r.same) == 6 && !node_set_mask(r.differ) && !r.diverged);
-	r = evaluate("AA.", "111", "xxx");
+	r = evaluate("AA.", "111");
 	assert_true(node_set_mask(r.same) == 6 && !node_set_mask(r.differ) &&
 		    node_set_mask(r.unresponsive) == 8);
 	/* Without a majority, the shard has diverged. */
-	r = evaluate("ABC", "111", "xxx");
+	r = evaluate("ABC", "111");
 	assert_true(r.diverged && node_set_mask(r.differ) == 14 && !node_set_mask(r.same));
-	r = evaluate("AAA", "123", "xxx");
+	r = evaluate("AAA", "123");
 	assert_true(r.diverged && node_set_mask(r.differ) == 14);
-	r = evaluate("AB", "11", "xx");
+	r = evaluate("AB", "11");
 	assert_true(r.diverged && node_set_mask(r.differ) == 6);
-	r = evaluate("AABC.", "11111", "xxxxx");
+	r = evaluate("AABC.", "11111");
 	assert_true(!r.diverged && !node_set_mask(r.differ));
-	r = evaluate("AABB", "1111", "xxxx");
+	r = evaluate("AABB", "1111");
 	assert_true(r.diverged);
 	/* A standby is checked, but does not count toward the majority. */
-	r = evaluate("Aab", "111", "xxx");
+	r = evaluate("Aab", "111");
 	assert_true(node_set_mask(r.same) == 6 && node_set_mask(r.differ) == 8);
-	r = evaluate("AAAbb", "11111", "xxxxx");
+	r = evaluate("AAAbb", "11111");
 	assert_true(node_set_mask(r.same) == 14 && node_set_mask(r.differ) == 48);
-	r = evaluate("...", "111", "xxx");
+	r = evaluate("...", "111");
 	assert_true(!node_set_mask(r.same) && !node_set_mask(r.differ) &&
 		    node_set_mask(r.unresponsive) == 14 && !r.diverged);
 }
@@ -97,16 +91,12 @@ static void test_majority_decides_which_replicas_differ(void **state)
 static void test_messages_match_golden_bytes(void **state)
 {
 	static const uint8_t roots_golden[] = {
-		0x0b, 5,	0x82,	 2, 3, [12] = 4, [20 ... 51] = 0xaa, [52 ... 83] = 0xbb,
-		6,    [92] = 7, [99] = 0
+		0x0b, 5, 0x82, 2, 3, [12] = 4, [20 ... 51] = 0xaa, [52 ... 83] = 0xbb, 6, [91] = 0
 	};
 	static const uint8_t result_golden[386] = { 0x1f, 9, 2, [130] = 4, [258] = 8 };
 	struct consistency_hashes in = { .shard = 5,
 					 .run = 258,
-					 .roots = { .index = 3,
-						    .leaves = 4,
-						    .digest = 6,
-						    .layout = 7 } },
+					 .roots = { .index = 3, .leaves = 4, .digest = 6 } },
 				  out;
 	struct consistency_result rin = { .index = 9,
 					  .same = node_set_from_mask(2),

@@ -396,6 +396,24 @@ groups:
             {{ $value | humanizeDuration }}.
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#erasure-stalled
 
+      - alert: QuipuTierFailing
+        expr: quipu_tier_failing_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Tiered storage on {{ $labels.instance }} has been failing for
+            {{ $value | humanizeDuration }}.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#tiered-storage
+
+      - alert: QuipuTierObjectsMissing
+        expr: quipu_tier_missing_objects > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} cannot find {{ $value }} objects of the log in tier.location.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#tiered-storage
+
       - alert: QuipuFanoutLag
         expr: max by (quipu_cluster) (quipu_consumer_lag_seconds{consumer="fanout"}) > 60
         for: 5m

@@ -499,6 +499,32 @@ tests:
             labels: 'ALERTS{alertname="QuipuErasureStalled",alertstate="firing",
               severity="warning",quipu_cluster="bad",instance="a"}'
 
+  - name: QuipuTierFailing
+    interval: 1m
+    input_series:
+      - {series: 'quipu_tier_failing_seconds{quipu_cluster="bad",instance="a"}', values: 600x20}
+      - {series: 'quipu_tier_failing_seconds{quipu_cluster="good",instance="a"}', values: 30x20}
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuTierFailing",alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuTierFailing",alertstate="firing",
+              severity="warning",quipu_cluster="bad",instance="a"}'
+
+  - name: QuipuTierObjectsMissing
+    interval: 1m
+    input_series:
+      - {series: 'quipu_tier_missing_objects{quipu_cluster="bad",instance="a"}', values: 1x20}
+      - {series: 'quipu_tier_missing_objects{quipu_cluster="good",instance="a"}', values: 0x20}
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuTierObjectsMissing",alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuTierObjectsMissing",alertstate="firing",
+              severity="critical",quipu_cluster="bad",instance="a"}'
+
   - name: QuipuFanoutLag
     interval: 1m
     input_series:

@@ -10,6 +10,7 @@
 #include "base/os/file.h"
 #include "log/segment/segment.h"
 #include "log/store/row_format.h"
+#include "log/store/tier.h"
 #include "log/store/tree.h"
 #include "media/s3/config.h"
 #include "services/service.h"
@@ -34,6 +35,13 @@ struct tree_run {
 	uint64_t first, count, position, stride;
 };
 
+/* An object of tiered storage. */
+struct object_file {
+	uint32_t kind;
+	uint64_t base, end;
+	char path[BACKUP_PATH_MAX];
+};
+
 struct backup_shard {
 	struct err error; /* If set, every query fails with it. */
 	const json_t *entry;
@@ -43,6 +51,8 @@ struct backup_shard {
 	uint64_t checkpoint_rows; /* Byte position, or 0 if absent. */
 	struct tree_run *runs;	  /* In the order of the rows. */
 	unsigned n_runs, runs_cap;
+	struct object_file *objects; /* In the order of the rows. */
+	unsigned n_objects, objects_cap;
 	uint64_t pruned; /* Earlier leaf hashes are stored only for permanent records. */
 	/* The byte positions of the first permanent record, or 0, and of the last one that was
 	 * read. */
@@ -50,15 +60,18 @@ struct backup_shard {
 
 	/* The last frame that was read. */
 	struct offline_file segment;
-	uint32_t segment_number;
-	uint64_t frame_position, frame_base;
+	uint64_t segment_end, frame_position, frame_base;
+
+	/* The last tile that was read. */
+	struct offline_file tile;
+	const struct object_file *tile_object;
 };
 
 struct backup {
 	struct offline offline;
 	json_t *catalog;
 	struct backup_shard *shard;
-	const struct backup_shard *current; /* for get_tree_row() */
+	struct backup_shard *current; /* for get_tree_row() */
 	struct buf value, stored, raw;
 };
 
@@ -79,6 +92,36 @@ static int open_file(const struct backup *b, const struct backup_shard *s, uint3
 		return err_set(e, ERR_NOT_FOUND, BACKUP_JSON " does not list file %u", file);
 	path = file_path(b, entry);
 	rv = offline_file_open(f, path, e);
+	free(path);
+	return rv;
+}
+
+static int compare_with_object(const void *key, const void *item)
+{
+	const struct object_file *wanted = key, *o = item;
+
+	if (wanted->kind != o->kind)
+		return wanted->kind < o->kind ? -1 : 1;
+	return wanted->base < o->base ? -1 : wanted->base >= o->end;
+}
+
+/* Returns the object that has a record or its leaf hash, or NULL. */
+static const struct object_file *find_object(const struct backup_shard *s, enum tier_kind kind,
+					     uint64_t offset)
+{
+	struct object_file wanted = { .kind = kind, .base = offset };
+
+	return s->n_objects ? bsearch(&wanted, s->objects, s->n_objects, sizeof wanted,
+				      compare_with_object) :
+			      NULL;
+}
+
+static int open_object(const struct backup *b, const struct object_file *o, struct offline_file *f,
+		       struct err *e)
+{
+	char *path = xasprintf("%s/%s", b->offline.source.name, o->path);
+	int rv = offline_file_open(f, path, e);
+
 	free(path);
 	return rv;
 }
@@ -145,6 +188,20 @@ static void add_tree_row(struct backup_shard *s, uint64_t position, const struct
 	}
 }
 
+/* The records or hashes of a malformed object are reported as missing when they are read. */
+static void add_object_row(struct backup *b, struct backup_shard *s, const struct row *row)
+{
+	struct tier_object o;
+
+	if (s->n_objects == TREE_RUNS_MAX || read_value(b, &s->rows, row, NULL) ||
+	    !tier_object_decode(&o, buf_bytes(&b->value)))
+		return;
+	ARRAY_MAKE_ROOM(s->objects, s->n_objects, s->objects_cap, 16);
+	s->objects[s->n_objects] =
+		(struct object_file){ .kind = o.kind, .base = o.base, .end = o.end };
+	backup_object_name((uint32_t)(s - b->shard), &o, s->objects[s->n_objects++].path);
+}
+
 /* Finds the rows that queries need, and the first readable offset. */
 static int scan_rows(struct backup *b, struct backup_shard *s, uint64_t *start, struct err *e)
 {
@@ -159,6 +216,8 @@ static int scan_rows(struct backup *b, struct backup_shard *s, uint64_t *start, 
 			return rv;
 		if (row.table == T_STORE_TREE && row.key_len == NUMBERED_KEY_LEN)
 			add_tree_row(s, position, &row);
+		else if (row.table == T_STORE_TIER && row.key_len == TIER_KEY_LEN)
+			add_object_row(b, s, &row);
 		else if (row.table == T_CHECKPOINT)
 			s->checkpoint_rows = position;
 		else if (row.table == T_PERMANENT_RECORD && !s->permanent_rows)
@@ -189,10 +248,28 @@ static int compare_with_run(const void *key, const void *item)
 	return number < run->first ? -1 : number - run->first >= run->count;
 }
 
+static bool read_tile_row(struct backup *b, struct backup_shard *s, uint64_t offset)
+{
+	const struct object_file *o = find_object(s, TIER_TILE, offset);
+	uint8_t leaves[TREE_ROW_HASHES * SHA256_LEN];
+
+	if (!o)
+		return false;
+	if (o != s->tile_object) {
+		offline_file_close(&s->tile);
+		s->tile_object = open_object(b, o, &s->tile, NULL) ? NULL : o;
+	}
+	if (!s->tile_object || offline_file_read(&s->tile, (offset - o->base) * SHA256_LEN, leaves,
+						 sizeof leaves, NULL))
+		return false;
+	tree_row_of_leaves(&b->value, leaves);
+	return true;
+}
+
 static const void *get_tree_row(void *arg, const void *key, unsigned klen, uint32_t *len)
 {
 	struct backup *b = arg;
-	const struct backup_shard *s = b->current;
+	struct backup_shard *s = b->current;
 	const struct tree_run *run =
 		s->n_runs ? bsearch(key, s->runs, s->n_runs, sizeof *run, compare_with_run) : NULL;
 	uint64_t position = run ? run->position +
@@ -200,12 +277,16 @@ static const void *get_tree_row(void *arg, const void *key, unsigned klen, uint3
 						    run->stride :
 				  0;
 	struct row row;
+	bool found;
 
-	if (!position || read_row(&s->rows, position, &row, NULL) || !has_key(&row, key, klen) ||
-	    read_value(b, &s->rows, &row, NULL))
-		return NULL;
-	*len = row.value_len;
-	return b->value.data;
+	if (position)
+		found = !read_row(&s->rows, position, &row, NULL) && has_key(&row, key, klen) &&
+			!read_value(b, &s->rows, &row, NULL);
+	else
+		found = !*(const uint8_t *)key &&
+			read_tile_row(b, s, get_be64((const uint8_t *)key + 1) * TREE_ROW_HASHES);
+	*len = (uint32_t)b->value.len;
+	return found ? b->value.data : NULL;
 }
 
 static bool backup_read_hash(struct offline *o, uint32_t shard, unsigned level, uint64_t i,
@@ -317,18 +398,23 @@ static int backup_read_note(struct offline *o, uint32_t shard, uint64_t version,
 static int seek_segment(struct backup *b, struct backup_shard *s, uint64_t offset, struct err *e)
 {
 	const struct snap_manifest *m = &s->manifest;
-	uint32_t i = s->segment_number;
+	const struct object_file *object;
 
-	if (s->segment.path && offset >= s->frame_base && offset < m->segments[i].end)
+	if (s->segment.path && offset >= s->frame_base && offset < s->segment_end)
 		return 0;
 	offline_file_close(&s->segment);
-	for (i = 0; i < m->n_segments; i++) {
+	s->frame_position = SEGMENT_HEADER;
+	for (uint32_t i = 0; i < m->n_segments; i++) {
 		if (offset < m->segments[i].base || offset >= m->segments[i].end)
 			continue;
-		s->segment_number = i;
-		s->frame_position = SEGMENT_HEADER;
 		s->frame_base = m->segments[i].base;
+		s->segment_end = m->segments[i].end;
 		return open_file(b, s, 1 + 2 * i, &s->segment, e);
+	}
+	if ((object = find_object(s, TIER_SEGMENT, offset))) {
+		s->frame_base = object->base;
+		s->segment_end = object->end;
+		return open_object(b, object, &s->segment, e);
 	}
 	return err_set(e, ERR_NOT_FOUND, "no segment of the backup contains the record");
 }
@@ -455,6 +541,8 @@ static void backup_close(struct source *source)
 	for (uint32_t i = 0; i < source->shards; i++) {
 		snap_release(&b->shard[i].manifest);
 		free(b->shard[i].runs);
+		free(b->shard[i].objects);
+		offline_file_close(&b->shard[i].tile);
 		offline_file_close(&b->shard[i].rows);
 		offline_file_close(&b->shard[i].segment);
 	}

@@ -9,6 +9,7 @@
  *   backup-index   returns a Raft index that covers all acknowledged writes
  *   backup-shard   makes a node with a healthy replica pin a snapshot that includes that index
  *   backup-read    returns a piece of one of the snapshot's files
+ *   backup-object  the same for an object of tiered storage
  *   backup-end     releases the snapshot
  *
  * If a node fails or sends a corrupt file, the shard starts again with a snapshot from the next
@@ -200,10 +201,25 @@ static int pin_snapshot(struct shard_copy *s, uint64_t index, struct buf *manife
 		       SNAPSHOT_TIMEOUT_US / 1000000);
 }
 
+static json_t *piece_request(const struct shard_copy *s, uint64_t offset)
+{
+	const struct tier_object *o = s->check.object;
+	uint64_t size = o ? o->bytes : snap_file_bytes(&s->manifest, s->file);
+	json_t *request = read_request(s, s->file, offset,
+				       min_u64(size - offset, ADMIN_BACKUP_READ_MAX));
+
+	if (!o)
+		return request;
+	json_object_del(request, "file");
+	json_object_update_new(request,
+			       json_pack("{s:s,s:I,s:I,s:I}", "command", "backup-object", "kind",
+					 (json_int_t)o->kind, "base", (json_int_t)o->base, "number",
+					 (json_int_t)o->number));
+	return request;
+}
+
 static int read_piece(struct shard_copy *s, uint64_t offset, struct buf *out)
 {
-	uint64_t length = min_u64(snap_file_bytes(&s->manifest, s->file) - offset,
-				  ADMIN_BACKUP_READ_MAX);
 	uint64_t deadline_us = clock_us(&clock_real) + BUSY_TIMEOUT_US;
 	json_t *response;
 	int rv;
@@ -211,7 +227,7 @@ static int read_piece(struct shard_copy *s, uint64_t offset, struct buf *out)
 	for (;; usleep(SOURCE_POLL_DELAY_US)) {
 		rv = run_round_if_due(s->job, s->failure);
 		if (!rv)
-			rv = call_node(s, read_request(s, s->file, offset, length), &response);
+			rv = call_node(s, piece_request(s, offset), &response);
 		s->renewed_us = clock_us(&clock_real);
 		if (!rv)
 			break;
@@ -261,6 +277,9 @@ static int copy_file(struct shard_copy *s, json_int_t file, const struct buf *ma
 
 	if (file < 0) {
 		backup_manifest_name(&s->manifest, path);
+	} else if (s->check.object) {
+		bytes = s->check.object->bytes;
+		backup_object_name(s->shard, s->check.object, path);
 	} else {
 		s->file = (uint32_t)file;
 		bytes = snap_file_bytes(&s->manifest, s->file);
@@ -282,6 +301,44 @@ static int copy_file(struct shard_copy *s, json_int_t file, const struct buf *ma
 			      json_pack("{s:I,s:s,s:I,s:s}", "file", file, "path", path, "bytes",
 					(json_int_t)bytes, "sha256", sha));
 	return 0;
+}
+
+/* The rows were not read if the previous backup has the same snapshot, and so the same objects. */
+static void keep_objects(struct shard_copy *s)
+{
+	json_t *entry;
+	size_t i;
+
+	json_array_foreach(json_object_get(s->check.previous, "files"), i, entry) {
+		if (json_integer_value(json_object_get(entry, "file")) < snap_files(&s->manifest))
+			continue;
+		json_array_append(s->files, entry);
+		s->bytes += backup_entry_bytes(entry);
+		s->reused += backup_entry_bytes(entry);
+	}
+}
+
+static int copy_objects(struct shard_copy *s, const struct buf *manifest)
+{
+	struct cursor in = cursor_of(s->check.objects->data, s->check.objects->len);
+	struct tier_object o;
+	int rv = 0;
+
+	if (!s->check.has_checked_rows)
+		keep_objects(s);
+	s->check.object = &o;
+	for (json_int_t file = snap_files(&s->manifest); !rv && cursor_left(&in); file++) {
+		struct bytes stored;
+
+		stored.data = cursor_lv(&in, SIZE_MAX, &stored.len);
+		if (!tier_object_decode(&o, stored))
+			rv = err_set(&s->failure->err, ERR_CORRUPT,
+				     "the snapshot lists a malformed object");
+		else if (!(rv = run_round_if_due(s->job, s->failure)))
+			rv = copy_file(s, file, manifest);
+	}
+	s->check.object = NULL;
+	return rv;
 }
 
 static void add_to_catalog(struct shard_copy *s, uint64_t clock)
@@ -339,10 +396,13 @@ static json_t *previous_history(const struct backup_job *job, uint32_t shard)
 static int copy_snapshot(struct shard_copy *s, const struct buf *manifest, uint64_t clock)
 {
 	json_t *previous = previous_history(s->job, s->shard);
+	struct buf objects = BUF_INIT;
 	int rv = 0;
 
 	s->files = json_array();
-	s->check = (struct backup_check){ .manifest = &s->manifest, .previous = previous };
+	s->check = (struct backup_check){ .manifest = &s->manifest,
+					  .previous = previous,
+					  .objects = &objects };
 	if (backup_check_manifest(&s->check, &s->failure->err))
 		rv = failure_of_destination(s->failure);
 	for (json_int_t file = 0; !rv && file < snap_files(&s->manifest); file++) {
@@ -350,10 +410,13 @@ static int copy_snapshot(struct shard_copy *s, const struct buf *manifest, uint6
 		if (!rv)
 			rv = copy_file(s, file, manifest);
 	}
+	if (!rv)
+		rv = copy_objects(s, manifest);
 	if (!rv) /* last, so that a refused snapshot leaves no file behind */
 		rv = copy_file(s, -1, manifest);
 	if (!rv)
 		add_to_catalog(s, clock);
+	buf_release(&objects);
 	json_decref(s->files);
 	json_decref(previous);
 	return rv;
@@ -403,7 +466,7 @@ static uint64_t estimate_size(struct backup_job *job)
 			&ignored))
 		return 0;
 	json_array_foreach(json_object_get(o, "shards"), i, s)
-		sum += ctl_uint(s, "bytes");
+		sum += ctl_uint(s, "bytes") + ctl_uint(s, "remote_bytes");
 	json_decref(o);
 	return sum;
 }

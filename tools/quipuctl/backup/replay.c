@@ -61,6 +61,7 @@ int replay_open(struct replay **out, const struct replay_config *config, struct 
 				   .arg = quipu_services,
 				   .shard = store.shard,
 				   .initial_shards = config->initial_shards,
+				   .ignores_uploads = true,
 				   .recs = r->records,
 				   .results = r->results,
 				   .result_data = &r->result_data };
@@ -213,6 +214,7 @@ static int apply_command(struct replay *r, struct fsm *m, struct bytes command, 
 {
 	const struct backup_point *point = r->config.point;
 	struct batch_header header = { .time_ms = point->time_ms,
+				       .segment_bytes = STORE_SEGMENT_BYTES_MAX,
 				       .level = point->level,
 				       .count = 1 };
 	struct buf batch = BUF_INIT;
@@ -463,6 +465,11 @@ int replay_reset_nodes(struct replay *r, uint64_t bootstrap_nodes, struct node_t
 	if (!rv && !node_table_fill(out, result.data, result.len))
 		rv = err_set(e, ERR_CORRUPT, "the node table of shard 0 is malformed");
 	return rv;
+}
+
+struct store *replay_store(struct replay *r, uint32_t shard)
+{
+	return r->shards[shard].store;
 }
 
 int replay_export(struct replay *r, uint32_t shard, struct snap_manifest *manifest, struct err *e)

@@ -48,6 +48,9 @@ uint64_t replay_history(struct replay *r);
 int replay_reset_nodes(struct replay *r, uint64_t bootstrap_nodes, struct node_table *out,
 		       struct err *e);
 
+/* Returns the store of a shard that has not been exported. */
+struct store *replay_store(struct replay *r, uint32_t shard);
+
 /* Closes a shard, and leaves its directory as restore_shard() expects it. The caller releases
  * `manifest`. */
 int replay_export(struct replay *r, uint32_t shard, struct snap_manifest *manifest, struct err *e);

@@ -17,9 +17,11 @@
 #include "consensus/transport/peer_disks.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/replica_meta.h"
+#include "media/bucket.h"
 #include "tools/quipuctl/backup/backup.h"
 #include "tools/quipuctl/backup/journal_sync.h"
 #include "tools/quipuctl/backup/replay.h"
+#include "tools/quipuctl/backup/restore_objects.h"
 #include "tools/quipuctl/common/module.h"
 
 #include <ctype.h>
@@ -385,6 +387,20 @@ static uint64_t restore_id(const struct restore_job *r, struct replay *replay)
 	return xxh3(parts, sizeof parts) | 1;
 }
 
+static int copy_objects(struct restore_job *r, struct replay *replay, struct err *e)
+{
+	struct restore_objects objects = { r->source, r->names_bad_files, NULL,
+					   r->meta.restore_id };
+	int rv = objects.verify_only || !*r->conf.tier.location ?
+			 0 :
+			 bucket_open(&objects.bucket, r->conf.tier.location, &r->loop, e);
+
+	for (uint32_t shard = 0; !rv && shard < r->shards; shard++)
+		rv = restore_objects(&objects, replay_store(replay, shard), shard, e);
+	bucket_close(objects.bucket);
+	return rv;
+}
+
 static int replay_log(struct restore_job *r, struct err *e)
 {
 	struct replay_config config = { .loop = &r->loop,
@@ -406,6 +422,8 @@ static int replay_log(struct restore_job *r, struct err *e)
 		r->meta.restore_id = restore_id(r, replay);
 		rv = create_node_table(r, replay, e);
 	}
+	if (!rv)
+		rv = copy_objects(r, replay, e);
 	for (uint32_t shard = 0; !rv && shard < r->shards; shard++)
 		rv = replay_export(replay, shard, &r->manifests[shard], e);
 	replay_close(replay);

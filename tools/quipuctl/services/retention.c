@@ -24,7 +24,7 @@ static int ctl_retention_status(struct ctl *c)
 		return ctl_print_json(o);
 	if (!json_is_true(json_object_get(o, "enabled")))
 		puts("retain.enabled is off, so this node does not initiate deletions");
-	table_init(&t, "shard leads oldest records segments MiB live_% held_MiB waiting "
+	table_init(&t, "shard leads oldest records segments MiB remote_MiB live_% held_MiB waiting "
 		       "pending_delete freed_MiB ttl_s minimum_s consumer_hold_s");
 	json_array_foreach(json_object_get(o, "shards"), i, s) {
 		uint64_t content = ctl_uint(s, "content");
@@ -35,6 +35,7 @@ static int ctl_retention_status(struct ctl *c)
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "records"));
 		table_cell(&t, "%" PRIu64, ctl_uint(s, "segments"));
 		add_mib_cell(&t, ctl_uint(s, "bytes"));
+		add_mib_cell(&t, ctl_uint(s, "remote_bytes"));
 		if (content)
 			table_cell(&t, "%" PRIu64, ctl_uint(s, "live") * 100 / content);
 		else
@@ -93,6 +94,7 @@ static const struct cli_command command_table[] = {
 	{ "retention status", "", "Show the retained and freed data of each shard",
 	  RUN(ctl_retention_status),
 	  .description = "\"oldest\" is the offset of the first record that is still stored. "
+			 "\"remote_MiB\" is the part of the log that is only in tier.location. "
 			 "\"live_%\" is the share of the content that must still be kept, and "
 			 "\"held_MiB\" is content under a legal hold. \"waiting\" counts the "
 			 "segment files that await compaction, and \"pending_delete\" the "
