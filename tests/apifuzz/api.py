@@ -35,6 +35,8 @@ ADMIN_COMMANDS = {
     "audit-status": {}, "audit-trust": {}, "audit-keys": {}, "audit-cut": {},
     "backup-index": {"shard": "u32"},
     "backup-shard": {"shard": "u32", "index": "u53"},
+    "backup-object": {"shard": "u32", "snapshot": "id", "kind": "u32", "base": "u53",
+                      "number": "u53", "offset": "u53", "length": "u32"},
     "backup-read": {"shard": "u32", "snapshot": "id", "file": "u32", "offset": "u53",
                     "length": "u32"},
     "backup-end": {"shard": "u32"},

@@ -13,7 +13,7 @@ Environment:
 import sys
 
 from bench import (accounts, audit, baseline, blocked, connections, corpus, costs, loops,
-                   messenger, shards, single, stages, tracing)
+                   messenger, shards, single, stages, tier, tracing)
 from bench.common import workspace
 from bench.compare import run as compare
 from bench.single import command
@@ -45,6 +45,7 @@ BENCHMARKS = {
     "web": (single.web, "the web app in Chromium against its targets"),
     "corpus": (corpus.main, "verified delivery of realistic messages, optionally under faults"),
     "audit": (audit.main, "replay, kcat and the cost of signing"),
+    "tier": (tier.main, "tiered storage on MinIO: throughput, replay and local disk use"),
     "tracing": (tracing.main, "the cost of tracing"),
     "loops": (loops.main, "one event loop compared with several"),
     "accounts": (accounts.main, "throughput with 5 million accounts and with 1,000"),

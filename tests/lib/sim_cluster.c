@@ -109,6 +109,7 @@ void sim_cluster_init(struct sim_cluster *cluster, const struct sim_cluster_conf
 	AN(cfg->nodes >= 1 && cfg->nodes <= SIM_NODES_MAX);
 	cluster->cfg = *cfg;
 	sim_init(&cluster->sim, cfg->seed);
+	bucket_sim_init(&cluster->bucket, &cluster->sim, cfg->seed);
 	list_init(&cluster->conns);
 	cluster->net = net_sim_new(&cluster->sim, cfg->nodes, &cfg->net);
 	net_sim_set_table(cluster->net, address_in_table, cluster);
@@ -263,6 +264,15 @@ static int open_peer_disks(struct sim_node *sn, struct node_config *cfg, const s
 	return peer_disks_open(&sn->peer_disks, sn->disk, &cfg->meta, e);
 }
 
+static void connect_bucket(struct sim_node *sn, struct node_config *cfg, struct node_env *env)
+{
+	if (!sn->cluster->cfg.has_bucket)
+		return;
+	bucket_sim_connect(&sn->cluster->bucket, &sn->bucket, (int)sn->id, &sn->generation);
+	env->buckets = sn->bucket.buckets;
+	cfg->store.segment_bytes >>= sn->id % 2;
+}
+
 bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 {
 	struct sim_node *sn = &cluster->nodes[node];
@@ -298,6 +308,7 @@ bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 	env.fatal = on_fatal;
 	env.fatal_arg = sn;
 	env.peer_disks = cluster->cfg.verify_peer_disks ? &sn->peer_disks : NULL;
+	connect_bucket(sn, &cfg, &env);
 	cluster->starts++;
 	sim_trace(&cluster->sim, "start %u", node);
 	cfg.meta.node_id = cfg.id;
@@ -550,6 +561,7 @@ void sim_cluster_release(struct sim_cluster *cluster)
 		if (cluster->nodes[i].node)
 			sim_cluster_crash(cluster, i, SIM_CRASH_KILL);
 	conns_release(cluster);
+	bucket_sim_release(&cluster->bucket);
 	/* Drain the event queue, because pending events free their own arguments. */
 	while (sim_cluster_step(cluster))
 		;

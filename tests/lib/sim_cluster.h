@@ -16,6 +16,7 @@
 #include "consensus/shard/shard_threads.h"
 #include "consensus/transport/peer_disks.h"
 #include "gateway/session/session.h"
+#include "tests/lib/bucket_sim.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/net_sim.h"
 
@@ -47,7 +48,8 @@ struct sim_cluster_config {
 	uint64_t conn_min_us, conn_max_us; /* latency of client connections */
 	unsigned conn_refused_permille;
 	uint32_t heartbeat_s, window_max;
-	bool next_version;	/* run the state machine of next_version.h */
+	bool next_version; /* run the state machine of next_version.h */
+	bool has_bucket; /* for tiered storage; the nodes then also differ in their segment size */
 	bool verify_peer_disks; /* see consensus/transport/peer_disks.h */
 	uint32_t drift_ppm;	/* maximum clock drift in either direction */
 };
@@ -85,6 +87,7 @@ struct sim_node {
 	struct disk_sim *snapshot;	      /* see sim_cluster_snapshot() */
 	struct peer_disks peer_disks;
 	struct sim_bit_flip flip;
+	struct bucket_sim_node bucket;
 	struct disk *disk;
 	struct node *node; /* NULL while the node is down */
 	struct rand rand;
@@ -119,6 +122,7 @@ struct sim_cluster {
 	struct sim sim;
 	struct sim_cluster_config cfg;
 	struct net_sim *net;
+	struct bucket_sim bucket;
 	struct sim_node nodes[SIM_NODES_MAX + 1]; /* indexed by node ID, from 1 */
 	struct list conns;
 	bool wiped;	   /* at least one disk was wiped */

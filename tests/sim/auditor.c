@@ -141,8 +141,15 @@ static int verify_records(struct auditor *a, struct fsm *m, uint64_t from,
 	return 0;
 }
 
-static int verify_shard(struct run *r, struct fsm *m, struct err *e)
+struct replica {
+	struct run *run;
+	struct fsm *fsm;
+};
+
+static int verify_shard(void *replica, struct err *e)
 {
+	struct run *r = ((struct replica *)replica)->run;
+	struct fsm *m = ((struct replica *)replica)->fsm;
 	struct auditor *a = r->auditor;
 	struct msglog_checkpoint *old = &a->verified[m->shard], c;
 	uint64_t first = store_trim_offset(m->store);
@@ -199,7 +206,9 @@ void auditor_check(struct run *r, unsigned node)
 		if (state.size <= a->verified[shard].size &&
 		    state.signers_version <= a->pins[shard].version)
 			continue;
-		if (verify_shard(r, m, &e) && !sn->frozen)
+		if (bucket_sim_read(&r->cluster.bucket, m->store, verify_shard,
+				    &(struct replica){ r, m }, &e) &&
+		    !sn->frozen)
 			run_fail(r, "node %u shard %u: checkpoint of size %" PRIu64 ": %s", node,
 				 shard, state.size, e.msg);
 		r->coverage.seen[COVER_CHECKPOINT]++;

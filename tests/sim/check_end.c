@@ -40,7 +40,7 @@ static bool log_read(struct log *l)
 	struct store *st = node_shard(l->run->cluster.nodes[l->node].node, l->shard)->store;
 	struct err e = { 0 };
 
-	if (store_read(st, store_trim_offset(st), UINT32_MAX, collect_record, l, &e)) {
+	if (bucket_sim_read_log(&l->run->cluster.bucket, st, collect_record, l, &e)) {
 		run_fail(l->run, "node %u shard %u cannot be read: %s", l->node, l->shard, e.msg);
 		return false;
 	}

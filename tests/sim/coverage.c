@@ -62,6 +62,10 @@ static const char *const names[COVER_END] = {
 	[COVER_MOVE_CANCELLED] = "slot moves cancelled",
 	[COVER_MOVE_REFUSED] = "slot moves refused",
 	[COVER_MOVED_RECORD] = "records moved",
+	[COVER_BUCKET_PUT] = "objects uploaded",
+	[COVER_BUCKET_GET] = "blocks downloaded",
+	[COVER_BUCKET_REMOVED] = "objects deleted",
+	[COVER_BUCKET_FAULT] = "bucket faults",
 };
 
 static const struct {

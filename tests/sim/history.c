@@ -118,6 +118,11 @@ static void check_logged_redactions(struct run *r, struct history *h, const stru
 		if (!(c->bytes[i / 8] >> i % 8 & 1) || block[i].redaction_logged)
 			continue;
 		block[i].redaction_logged = true;
+		/* No replica compacts a remote segment, so check_redaction() would miss it. */
+		if (!block[i].redacted && r->cluster.cfg.has_bucket) {
+			block[i].redacted_later = true;
+			check_deletion(r, &block[i], 0, "redacted");
+		}
 		if (!block[i].redacted)
 			hold_workload_check_deletion(r, &block[i], "redacted");
 		if (block[i].key != r->erased && !block[i].moved)
@@ -167,6 +172,7 @@ static bool append_record(void *arg, const struct record *rec)
 	if (rec->kind == RECORD_TRIM || rec->kind == RECORD_REDACT)
 		check_logged_deletions(scan->run, h, rec);
 	hold_workload_check_record(scan->run, h, rec);
+	tier_workload_check_record(scan->run, scan->shard, rec);
 	return true;
 }
 
@@ -179,6 +185,19 @@ static void mark_left_behind(struct history *h, const struct slot_transfer *t)
 	h->purged_move = t->id;
 	for (size_t i = 0; i < h->n; i++)
 		h->v[i].left_behind |= slot_set_has(&t->slots, slot_of_key(h->v[i].key));
+}
+
+/* The objects that a lagging replica lists may have been deleted. */
+static uint64_t first_local_offset(const struct store *store)
+{
+	struct store_segment seg = { .end = store_trim_offset(store) };
+
+	for (uint32_t i = 0; i < store_segments(store); i++) {
+		store_segment_info(store, i, &seg);
+		if (!seg.remote)
+			return seg.base;
+	}
+	return seg.end;
 }
 
 /* Copies the replica's new records into the history, and checks its new deletions. */
@@ -218,7 +237,8 @@ void history_update(struct run *r, struct shard *s, unsigned node)
 		r->compacted[node][s->id] = st.compacted_segments;
 		h->compactions += st.compacted_segments > 0;
 		if (st.compacted_segments &&
-		    store_read(s->store, trim, UINT32_MAX, check_redaction, &scan, &e) &&
+		    store_read(s->store, first_local_offset(s->store), UINT32_MAX, check_redaction,
+			       &scan, &e) &&
 		    !r->cluster.nodes[node].corrupt)
 			run_fail(r, "node %u shard %u cannot be read after compaction: %s", node,
 				 s->id, e.msg);

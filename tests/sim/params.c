@@ -225,6 +225,10 @@ void params_draw(struct params *p, uint64_t seed)
 	p->cluster.loop.shard_loops = (unsigned)PICK(&r, 0, 0, 1, 2, 3);
 	if (p->cluster.nodes > 1 && !rand_below(&r, 3))
 		p->weight[FAULT_ADDRESS] = 1 + (unsigned)rand_below(&r, 6);
+	p->cluster.has_bucket = p->cluster.node.retention.enabled && !rand_below(&r, 3);
+	p->cluster.node.tier = (struct tier_config){ .age_ms = PICK(&r, 0, 500, 3000) };
+	p->cluster.node.tier.cache_bytes = PICK(&r, 64 << 10, 4 << 20);
+	p->cluster.node.tier.min_block_bytes = (uint32_t)PICK(&r, 4 << 10, 64 << 10);
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)
@@ -290,6 +294,10 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 	if (p->move_mean_us)
 		PRINT(f, indent, "a slot move every %" PRIu64 " ms, %u added shards",
 		      p->move_mean_us / 1000, p->added_shards);
+	if (w->has_bucket)
+		PRINT(f, indent,
+		      "tiered storage after %" PRIu64 " ms, cache %" PRIu64 " KiB, blocks %u KiB",
+		      n->tier.age_ms, n->tier.cache_bytes >> 10, n->tier.min_block_bytes >> 10);
 	if (w->net.last_node_id)
 		PRINT(f, indent, "the last node joins with ID %u", w->net.last_node_id);
 	if (w->verify_peer_disks)

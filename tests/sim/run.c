@@ -175,7 +175,8 @@ static bool converged(struct run *r)
 	if (!bit_flips_repaired(r) || !ready(r) || !features_converged(r) ||
 	    !group_workload_converged(r) || !consumer_workload_converged(r) ||
 	    !key_workload_converged(r) || !media_workload_converged(r) ||
-	    !push_workload_converged(r) || !auditor_converged(r) || !addresses_converged(r))
+	    !push_workload_converged(r) || !auditor_converged(r) || !addresses_converged(r) ||
+	    !tier_workload_converged(r))
 		return false;
 	r->upgraded = r->p.old_nodes != 0;
 	return replicas_converged(r);
@@ -195,11 +196,11 @@ static uint64_t installs(const struct run *r)
 	return n < limit ? n : limit;
 }
 
-/* An erasure waits for the compaction of every segment on every replica. The limit detects an
- * endless series of compactions as a hang. */
+/* An erasure waits for the compaction of every segment on every replica and in the bucket. The
+ * limit detects an endless series of compactions as a hang. */
 static uint64_t compactions(const struct run *r)
 {
-	uint64_t n = 0;
+	uint64_t n = r->cluster.bucket.n_puts + r->cluster.bucket.n_removed;
 
 	for (uint32_t shard = 0; shard < r->shards; shard++)
 		n += r->history[shard].compactions;
@@ -293,6 +294,8 @@ static void report_hang(struct run *r)
 		run_fail(r, "some records are not under a trusted checkpoint");
 	else if (!consumer_workload_converged(r))
 		run_fail(r, "a replica is missing or did not inherit the consumer groups");
+	else if (!tier_workload_converged(r))
+		run_fail(r, "an upload, an eviction or a sweep did not finish");
 	else if (!media_workload_idle(r))
 		run_fail(r, "media requests did not complete");
 	else if (!media_workload_converged(r))
@@ -436,6 +439,7 @@ static void run_phases(struct run *r)
 	}
 	message_workload_start(r);
 	hold_workload_start(r);
+	tier_workload_start(r);
 	group_workload_start(r);
 	key_workload_start(r);
 	push_workload_start(r);
@@ -464,6 +468,7 @@ static void run_phases(struct run *r)
 	consumer_workload_check_end(r);
 	move_workload_check_end(r);
 	hold_workload_check_end(r);
+	tier_workload_check_end(r);
 }
 
 static void report(struct run *r, struct run_result *out)

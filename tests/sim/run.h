@@ -129,6 +129,10 @@ enum cover {
 	COVER_MOVE_CANCELLED,
 	COVER_MOVE_REFUSED,
 	COVER_MOVED_RECORD,
+	COVER_BUCKET_PUT,
+	COVER_BUCKET_GET,
+	COVER_BUCKET_REMOVED,
+	COVER_BUCKET_FAULT,
 	COVER_END
 };
 #define COVER_COUNTS 12
@@ -192,6 +196,8 @@ struct history {
 	uint64_t inbox_start; /* highest store_inbox_start() on any replica */
 	uint64_t trim_logged; /* end of the latest RECORD_TRIM */
 	uint64_t compactions;
+	uint64_t erased_end,
+		erased_us;    /* of the latest commit of the erasure, and when it was seen */
 	uint64_t purged_move; /* the latest move after which records were marked as left behind */
 };
 
@@ -328,6 +334,11 @@ void hold_workload_check_deletion(struct run *r, const struct record_info *k, co
 void hold_workload_check_record(struct run *r, const struct history *h, const struct record *rec);
 bool hold_workload_converged(struct run *r);
 void hold_workload_check_end(struct run *r);
+
+void tier_workload_start(struct run *r);
+void tier_workload_check_record(struct run *r, uint32_t shard, const struct record *rec);
+bool tier_workload_converged(struct run *r);
+void tier_workload_check_end(struct run *r);
 
 /* workload_groups.c */
 void group_workload_init(struct run *r);

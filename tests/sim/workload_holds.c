@@ -159,8 +159,8 @@ void hold_workload_check_end(struct run *r)
 
 			/* The copies of a cancelled move are deleted without an erasure. */
 			if (m && erasure_committed_end(m))
-				AZ(store_read(m->store, store_trim_offset(m->store), UINT32_MAX,
-					      check_erased, r, NULL));
+				AZ(bucket_sim_read_log(&r->cluster.bucket, m->store, check_erased,
+						       r, NULL));
 		}
 	}
 }

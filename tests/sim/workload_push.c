@@ -380,8 +380,8 @@ void push_workload_check_end(struct run *r)
 		return;
 	for (i = 0; i < node_shard_count(n); i++)
 		if (run_replica_healthy(r, 1, i) &&
-		    store_read(node_shard(n, i)->store, store_trim_offset(node_shard(n, i)->store),
-			       UINT32_MAX, track_newest, &newest, &e))
+		    bucket_sim_read_log(&r->cluster.bucket, node_shard(n, i)->store, track_newest,
+					&newest, &e))
 			run_fail(r, "shard %u cannot be read: %s", i, e.msg);
 	for (i = 0; i < r->push->n; i++)
 		check_target(r, &r->push->targets[i], newest.inbox_number[i]);

@@ -13,6 +13,7 @@ FAST_RETENTION = ["shards.count=1", "store.segment_size=64KiB", "checkpoint.age=
             "journal.file_size=1MiB", "journal.max=8MiB", "journal.queue=2MiB",
             "retain.period=1s", "retain.rate=64MiB",
             "retain.roll_age=1s"]
+TIERED = [*FAST_RETENTION, "tier.age=1s", "audit.checkpoint_interval=20ms", "audit.read_rate=0"]
 
 
 @contextlib.contextmanager

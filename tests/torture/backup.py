@@ -60,6 +60,7 @@ class Backup(threading.Thread):
         path = self.scratch / "quipud.conf"
         path.write_text(f"[node]\ncluster = torture\ndata = {self.scratch}/data\nloops = 1\n"
                         "[journal]\nfile_size = 2MiB\n[retain]\nenabled = no\n"
+                        f"[tier]\nlocation = {self.scratch}/bucket\n"
                         f"[transparency]\nkey = {self.torture.work_dir}/log.key\n")
         return path
 

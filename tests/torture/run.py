@@ -1,13 +1,14 @@
 """Injects faults into a real cluster under client load, then checks the clients' histories.
 
 usage: run.py [--minutes M] [--seed N] [--nodes N] [--rate N] [--only KIND,KIND]
-              [--self-test] [--directory DIR] [--keep] [--list] [SIZE OPTIONS]
+              [--tier] [--self-test] [--directory DIR] [--keep] [--list] [SIZE OPTIONS]
 
     --minutes    how long to inject faults (default 30)
     --seed       seed for all random choices; it is printed so that a run can be repeated
     --nodes      number of nodes, 3 to 7 (default 3)
     --rate       messages per second (default 200)
     --only       inject only these kinds of fault
+    --tier       use tiered storage, and add erasures and faults of its bucket
     --self-test  disable fsync, drop push notifications and cut the power of all nodes;
                  succeed only if the checkers detect lost messages, files and notifications
     --directory  where to write histories, logs and the report
@@ -46,7 +47,7 @@ from support.server import AdminError
 from support.testenv import ROOT
 from torture import (auditor, backup, check_media, check_push, checker, faults, faults_corruption,
                      faults_disk, faults_gray, faults_member, faults_net, faults_reshard,
-                     faults_store, history, linearizability, summary, testbed)
+                     faults_store, faults_tier, history, linearizability, summary, testbed)
 from torture.cluster_monitor import ClusterMonitor
 from torture.node import GATEWAY, KAFKA, PEER, Node
 from torture.schedule import Schedule
@@ -55,7 +56,7 @@ HERE = Path(__file__).resolve().parent
 
 
 KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_gray.ALL, *faults_corruption.ALL,
-         *faults_member.ALL, *faults_reshard.ALL, *faults_store.ALL]
+         *faults_member.ALL, *faults_reshard.ALL, *faults_store.ALL, *faults_tier.ALL]
 EXIT_SKIPPED = 77
 
 
@@ -120,6 +121,7 @@ class Run:
         self.store = None           # the shared file system of the media store
         self.workloads = []
         self.accounts = []          # of the message workload
+        self.to_erase, self.erased = [], []     # see faults_tier.py
         self.auditor = self.backup = None
         self.violations = []        # (name, text), excluding those found by checker.py
         self.expected_dead = set()  # nodes that the current fault is expected to terminate
@@ -186,6 +188,8 @@ class Run:
         testbed.bridge()
         numbers = range(1, self.args.nodes + 1)
         self.store = testbed.Disk(self.work_dir, "store", 2048)
+        faults_tier.bucket_of(self).mkdir()
+        os.sync()
         certs.ca(self.work_dir)
         certs.leaf(self.work_dir, "push-service", "push-service", addresses=[testbed.HARNESS])
         self.push_settings = dict(line.split("=", 1)
@@ -236,6 +240,8 @@ class Run:
             "push.allow_private_hosts": "yes", "push.ca": self.work_dir / "ca.crt",
             "push.timeout": "5000ms",
             "push.grace": "1000ms", "push.min_interval": "2s", **self.push_settings,
+            **(faults_tier.SETTINGS | {"tier.location": faults_tier.bucket_of(self)}
+               if self.args.tier else {}),
             **self.peers, f"peers.{n}": f"{testbed.peer_host(n)}:{PEER}"})
         return node
 
@@ -282,8 +288,12 @@ class Run:
                     raise
                 return new_account(device_count, attempts - 1)
 
+        if self.args.tier:
+            node.admin("retention-minimum", timeout=20, seconds=faults_tier.MINIMUM_RETENTION_S)
         for _ in range(self.args.accounts):
-            devices = new_account(self.rng.choice((1, 1, 2, 2, 3)))
+            # With retention, a device that never connects keeps the inbox for the final scans.
+            devices = (new_account(self.rng.choice((3, 3, 4)))[:-1] if self.args.tier else
+                       new_account(self.rng.choice((1, 1, 2, 2, 3))))
             accounts[devices[0]["account"]] = devices
         # Each worker thread of the other three workloads has a device of its own.
         account_workers = [new_account(1)[0] for _ in range(self.args.account_workers)]
@@ -400,12 +410,15 @@ class Run:
         self.stored, violations = check_media.check_store(self, self.store.path / "media")
         for name, text in violations:
             self.report_violation(f"media: {name}", text)
-        if not self.wait_until(lambda: self.monitor.find_divergence() is None, 60):
-            self.report_violation("diverged", str(self.monitor.find_divergence()))
+        if self.args.tier:
+            faults_tier.check_erasures(self)
         if self.auditor:
             self.auditor.finish()
         if self.backup:
             self.backup.finish()
+        # The digests are those of checkpoints, and the cuts of both keep adding entries.
+        if not self.wait_until(lambda: self.monitor.find_divergence() is None, 60):
+            self.report_violation("diverged", str(self.monitor.find_divergence()))
         self.monitor.stopped = True
         self.monitor.join(10)
         for node in self.nodes:
@@ -414,11 +427,13 @@ class Run:
                 self.report_violation("shutdown", f"node {node.n} exited with status {code}")
 
     def check_disks(self, message_ids):
-        """Checks with quipu-dump that every acked message is on every node's disk."""
+        """Checks with quipu-dump that every acked message is on every node's disk or in the
+        bucket."""
+        remote = faults_tier.link_segments(self)
         for node in self.nodes:
             missing = set(message_ids)
             dump = subprocess.Popen(
-                [str(self.dump), "--json", str(node.data / "shards")], text=True,
+                [str(self.dump), "--json", str(node.data / "shards"), *remote], text=True,
                 stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
             corruptions = []
             for line in dump.stdout:
@@ -573,6 +588,7 @@ def parse_args(arguments=None):
     p.add_argument("--push-workers", type=int, default=3)
     p.add_argument("--disk", type=int)
     p.add_argument("--only")
+    p.add_argument("--tier", action="store_true")
     p.add_argument("--self-test", action="store_true")
     p.add_argument("--directory")
     p.add_argument("--keep", action="store_true")
@@ -637,7 +653,8 @@ def main():
         else:
             ok = no_violations
             if not ok:
-                print(f"to reproduce: make torture MINUTES={args.minutes:g} SEED={run.seed}")
+                print(f"to reproduce: make torture MINUTES={args.minutes:g} SEED={run.seed}"
+                      + " ARGS=--tier" * args.tier)
         return 0 if ok else 1
     finally:
         for workload in run.workloads:

@@ -5,6 +5,7 @@ import re
 import shutil
 
 from support.audit.audit_api import wait_signed
+from support.ctl.backup import config
 from support.programs import run_program
 from support.waiting import until
 
@@ -47,12 +48,14 @@ class Auditor:
         return self.directory / name
 
 
-def restore(auditor, backup):
+def restore(auditor, backup, *settings):
     """Restores the auditor's single node with its keys, and waits for the new epoch."""
     node, old = auditor.node, auditor.directory / "old"
     node.stop()
     node.data.rename(old)
-    run_program("quipuctl", "--from", backup, "--data", node.data, "restore")
+    options = ["--config", config(auditor.directory / "restore.conf",
+                                  [f"node.data={node.data}", *settings])] if settings else []
+    run_program("quipuctl", "--from", backup, "--data", node.data, "restore", *options)
     for key in old.glob("*.key"):
         shutil.copy(key, node.data)
     node.start()

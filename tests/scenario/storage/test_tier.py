@@ -1,0 +1,300 @@
+"""Tests tiered storage with a directory as the bucket (docs/operations/tiered-storage.md).
+tests/interop/test_s3_tier.py covers S3."""
+
+import asyncio
+import json
+import os
+import shutil
+
+import pytest
+
+from support.api import kafka
+from support.api.device import device_in_shard, hex_id, new_accounts
+from support.api.traffic import read_all, send
+from support.audit.verify import DELETED, FAILED, NOT_ERASED, UNCHECKED, VERIFIED, Auditor, restore
+from support.ctl.backup import following, wait_backed_up
+from support.node_state import on_disk, segments
+from support.presets import TIERED, running
+from support.programs import ctl, run_program
+from support.server import Cluster, metric
+from support.waiting import retry_if_file_vanishes, until
+
+
+@pytest.fixture
+def bucket(work_dir):
+    return work_dir / "bucket"
+
+
+@pytest.fixture
+def node(work_dir, bucket):
+    with running(work_dir / "data", [*TIERED, f"tier.location={bucket}",
+                                     "kafka.listen=127.0.0.1:0"]) as started:
+        started.admin("retention-minimum", seconds=86400)
+        yield started
+
+
+def objects(bucket):
+    return sorted(bucket.glob("*/" + "?" * 16))
+
+
+@retry_if_file_vanishes
+def in_bucket(bucket, body):
+    return any(body in path.read_bytes() for path in bucket.glob("*/*"))
+
+
+def fill(node, sender, to, count=40, size=6000):
+    """Random bytes are incompressible, so they appear verbatim in a segment."""
+    bodies = [os.urandom(size) for _ in range(count)]
+    send(node, sender, [(to.account, body) for body in bodies])
+    return bodies
+
+
+def await_tiered(bucket, nodes, *bodies):
+    until(lambda: all(in_bucket(bucket, body) for body in bodies), "the upload")
+    until(lambda: not any(on_disk(n, body) for n in nodes for body in bodies), "the eviction")
+
+
+def inbox(node, device):
+    return [record["body"] for record in asyncio.run(read_all(node.address, device))]
+
+
+def await_tile(node):
+    node.process.wait_line("event=tier_uploaded .* kind=hashes")
+
+
+def is_erased(auditor):
+    result = auditor.verify(*auditor.server(), status=(VERIFIED, DELETED, NOT_ERASED))
+    return [e["state"] for e in result["erasures"]] == ["complete"]
+
+
+# ---- Reading
+
+def test_every_reader_gets_remote_records_and_proofs_after_a_restart(node, bucket, work_dir):
+    auditor = Auditor(node, work_dir)
+    (alice,), (bob,) = new_accounts(node, 2)
+    bodies = fill(node, alice, bob, 400, 600)
+    await_tiered(bucket, [node], bodies[0], bodies[-1])
+    await_tile(node)
+    node.stop()
+    node.start()
+    assert node.admin("retention")["shards"][0]["remote_bytes"] > 400 * 600
+    assert auditor.verify(*auditor.server())["shards"][0]["records"] > 400
+    report = auditor.run("report", hex_id(bob), "--json", *auditor.server()).stdout
+    assert report.count(hex_id(alice)) >= 400
+    records = kafka.kcat_records(node.kafka_address, node.auditor("reader"))
+    assert [r["offset"] for r in records] == list(range(len(records))) and len(records) > 400
+    assert inbox(node, bob) == bodies
+    assert metric(node, "tier_read_bytes") and not metric(node, "tier_errors")
+
+
+def test_retry_of_a_remote_message_returns_its_first_acknowledgment(node, bucket):
+    (alice,), (bob,) = new_accounts(node, 2)
+    fields = alice.compose(bob.account, os.urandom(3000))
+
+    async def submit():
+        await alice.connect(node.address)
+        ack = await alice.submit(fields)
+        await alice.close()
+        return ack
+
+    first = asyncio.run(submit())
+    await_tiered(bucket, [node], fields["body"])
+    bucket.rename(bucket.with_name("away"))
+    second = asyncio.run(submit())
+    assert second["dup"] and second["lamport"] == first["lamport"]
+
+
+def test_objects_are_stored_once_and_a_rebuilt_replica_copies_none(bucket):
+    settings = [*TIERED, f"tier.location={bucket}", "store.segment_size=1MiB"]
+    with Cluster(shards=1, settings=settings) as cluster:
+        node, late = cluster.nodes[1], cluster.nodes[3]
+        (alice,), (bob,) = new_accounts(node, 2)
+        late.stop()
+        bodies = fill(node, alice, bob, 240, 50000)   # more than the journal holds
+        await_tiered(bucket, cluster.running(), bodies[0], bodies[-1])
+        until(lambda: sum(path.stat().st_size for path in objects(bucket)) < 1.3 * 240 * 50000,
+              "a single copy")
+        late.start()
+        late.process.wait_line("event=snapshot_installed")
+        assert sum(path.stat().st_size for path in segments(late)) < 2 << 20
+        cluster.stop_balancer()
+        cluster.transfer(0, 3)
+        assert inbox(late, bob) == bodies
+
+
+# ---- Faults of the bucket
+
+def test_local_data_stays_while_the_bucket_is_down(work_dir, bucket):
+    bucket.write_text("not a directory")
+    with running(work_dir / "data", [*TIERED, f"tier.location={bucket}"]) as node:
+        (alice,), (bob,) = new_accounts(node, 2)
+        bodies = fill(node, alice, bob)
+        until(lambda: metric(node, "tier_failing_seconds") > 0, "the metric")
+        assert "event=tier_failed" in node.process.log
+        assert all(on_disk(node, body) for body in bodies)
+        bucket.unlink()
+        await_tiered(bucket, [node], *bodies)
+        until(lambda: metric(node, "tier_failing_seconds") == 0, "the metric")
+
+
+def test_wrong_bytes_reach_no_reader_and_delay_no_other_account(node, bucket, work_dir):
+    (alice,), (bob,), (carol,) = new_accounts(node, 3)
+    bodies = fill(node, alice, bob)
+    await_tiered(bucket, [node], *bodies)
+    node.stop()
+    intact = {path: path.read_bytes() for path in objects(bucket)}
+    for path, content in intact.items():
+        path.write_bytes(content.replace(bodies[0], bytes(len(bodies[0]))))
+    node.start()
+
+    async def scenario():
+        await bob.connect(node.address)
+        await asyncio.to_thread(node.process.wait_line, "event=tier_failed .* does not match")
+        await carol.connect(node.address)
+        await bob.send(carol.account, b"live")
+        await carol.wait_inbox(1)
+        assert not bob.inbox
+        for path, content in intact.items():
+            path.write_bytes(content)
+        await bob.wait_inbox(len(bodies))
+        await bob.close()
+        await carol.close()
+
+    asyncio.run(scenario())
+    assert bob.bodies() == bodies and "event=replica_faulty" not in node.process.log
+
+
+def test_missing_object_is_reported(node, bucket):
+    (alice,), (bob,) = new_accounts(node, 2)
+    await_tiered(bucket, [node], *fill(node, alice, bob, 1))
+    node.stop()
+    lost = objects(bucket)[0]
+    lost.unlink()
+    node.start().process.wait_line(f"event=tier_object_missing object=.*{lost.name}")
+    until(lambda: metric(node, "tier_missing_objects") == 1, "the metric")
+
+
+def test_missing_index_is_rebuilt_and_a_corrupt_segment_is_not_uploaded(work_dir, bucket):
+    with running(work_dir / "data", TIERED) as node:
+        (alice,), (bob,) = new_accounts(node, 2)
+        bodies = fill(node, alice, bob)
+        node.stop()
+        for path in node.data.glob("shards/*/seg/*.idx"):
+            path.unlink()
+        damaged, = (path for path in segments(node) if bodies[20] in path.read_bytes())
+        damaged.write_bytes(damaged.read_bytes().replace(bodies[20], bytes(6000)))
+        node.set(f"tier.location={bucket}")
+        node.start()
+        await_tiered(bucket, [node], bodies[0])
+        node.process.wait_line("event=(retention_scan|tier)_failed .*corrupt")
+        assert not in_bucket(bucket, bytes(6000))
+
+
+# ---- Deletion
+
+def test_erasure_waits_for_a_hold_and_removes_the_payload_from_the_bucket(node, bucket, work_dir):
+    auditor = Auditor(node, work_dir)
+    (alice,), (bob,), (erased,) = new_accounts(node, 3)
+    kept, secret = os.urandom(3000), os.urandom(3000)
+    send(node, alice, [(bob.account, kept), (erased.account, secret)])
+    await_tiered(bucket, [node], kept, secret)
+    ctl(node, "account", "hold", hex_id(alice), "on", "--name", "case")
+    node.admin("account-erase", account=hex_id(erased))
+    until(lambda: "deferred" in auditor.run("verify", *auditor.server()).stdout, "the deferral")
+    assert in_bucket(bucket, secret)
+    ctl(node, "account", "hold", hex_id(alice), "off", "--name", "case")
+    until(lambda: is_erased(auditor), "the attestation", interval=0.3)
+    assert not in_bucket(bucket, secret)
+    assert not any(secret in path.read_bytes() for path in node.data.glob("tier/seg/*"))
+    assert inbox(node, bob) == [kept]
+
+
+def test_replica_with_another_bucket_keeps_its_files_and_does_not_attest(bucket, work_dir):
+    cluster = Cluster(shards=1, settings=[*TIERED, "placement.automatic=no"])
+    for i, node in cluster.nodes.items():
+        node.set(f"tier.location={bucket if i < 3 else work_dir / 'other'}")
+    with cluster:
+        cluster.transfer(0, 1)
+        node, stray = cluster.nodes[1], cluster.nodes[3]
+        auditor = Auditor(node, work_dir)
+        (alice,), (erased,) = new_accounts(node, 2)
+        fill(node, alice, alice, 1)
+        secret, = fill(node, alice, erased, 1)
+        await_tiered(bucket, [node, cluster.nodes[2]], secret)
+        assert on_disk(stray, secret)
+        node.admin("account-erase", account=hex_id(erased))
+        until(lambda: not in_bucket(bucket, secret) and not on_disk(stray, secret), "the erasure")
+        until(lambda: metric(stray, "erasure_stalled_seconds") > 2, "the metric")
+        assert not is_erased(auditor) and metric(stray, "tier_failing_seconds")
+
+
+def test_retention_deletes_segments_from_the_bucket_and_keeps_their_hashes(node, bucket, work_dir):
+    auditor = Auditor(node, work_dir)
+    auditor.audit()
+    (alice,), (bob,) = new_accounts(node, 2)
+    bodies = fill(node, alice, bob, 300, 300)
+    await_tiered(bucket, [node], bodies[0], bodies[-1])
+    await_tile(node)
+    node.admin("retention-minimum", seconds=0)
+    node.admin("retention-ttl", seconds=1)
+    until(lambda: not in_bucket(bucket, bodies[0]) and not in_bucket(bucket, bodies[-1]),
+          "the deletion")
+    auditor.audit(status=DELETED)   # proves consistency with a checkpoint from before the trim
+
+
+def test_slot_move_carries_remote_records(work_dir, bucket):
+    with running(work_dir / "data", [*TIERED, "shards.count=2", f"tier.location={bucket}"]) as node:
+        alice, bob = device_in_shard(node, 1), device_in_shard(node, 0)
+        bodies = fill(node, alice, bob)
+        await_tiered(bucket, [node], *bodies)
+        ctl(node, "slots", "move", "0-16383", "1", "--all", "--wait")
+        assert inbox(node, bob) == bodies
+
+
+# ---- Backups
+
+def test_backup_is_complete_without_the_bucket(node, bucket, work_dir):
+    auditor = Auditor(node, work_dir)
+    (alice,), (bob,) = new_accounts(node, 2)
+    bodies = fill(node, alice, bob, 300, 600)
+    await_tiered(bucket, [node], bodies[0], bodies[-1])
+    await_tile(node)
+    backup = auditor.back_up("backup")
+    again = json.loads(ctl(node, "--json", "backup", "--to", backup).stdout)
+    assert again["reused"] > 300 * 600
+    assert auditor.verify("--backup", backup)["shards"][0]["records"] > 300
+    run_program("quipuctl", "backup", "verify", backup)
+
+    forged = shutil.copytree(backup, work_dir / "forged")
+    for path in forged.glob("*/seg/*.obj"):
+        path.write_bytes(path.read_bytes().replace(bodies[5], bytes(600)))
+    auditor.verify("--backup", forged, status=(FAILED, UNCHECKED))
+    assert ".obj" in run_program("quipuctl", "backup", "verify", forged, status=1).stderr
+    result = run_program("quipuctl", "--from", backup, "--data", work_dir / "untiered", "restore",
+                         status=1)
+    assert "set tier.location" in result.stderr
+
+    old_directory, = bucket.iterdir()
+    shutil.rmtree(old_directory)
+    restore(auditor, backup, f"tier.location={bucket}")
+    assert inbox(node, bob) == bodies and not old_directory.exists()
+
+
+def test_restore_repeats_the_uploads_and_erasures_of_a_continuous_backup(node, bucket, work_dir):
+    auditor = Auditor(node, work_dir)
+    (alice,), (bob,), (erased,) = new_accounts(node, 3)
+    bodies, secret = [os.urandom(3000)], os.urandom(3000)
+    send(node, alice, [(bob.account, bodies[0]), (erased.account, secret)])
+    await_tiered(bucket, [node], secret)
+    with following([node], work_dir / "backup"):
+        bodies += fill(node, alice, bob)
+        node.admin("account-erase", account=hex_id(erased))
+        await_tiered(bucket, [node], *bodies)
+        until(lambda: is_erased(auditor), "the attestation", interval=0.3)
+        wait_backed_up([node])
+    new_bucket = work_dir / "new-bucket"
+    node.set(f"tier.location={new_bucket}")
+    restore(auditor, work_dir / "backup", f"tier.location={new_bucket}")
+    await_tiered(new_bucket, [node], *bodies)
+    until(lambda: not in_bucket(new_bucket, secret), "the repeated erasure")
+    assert inbox(node, bob) == bodies
