@@ -1,6 +1,6 @@
 """Derives the tables of docs/operations/capacity.md from capacity.json, for gen-docs.
 
-Both public functions return the headers and the rows of a table.
+inputs() and estimates() return the headers and the rows of a table.
 """
 import json
 from math import ceil
@@ -13,6 +13,7 @@ SIZES = {"50,000 users": 5e4, "1 million": 1e6, "100 million": 1e8, "2 billion":
 REPLICAS = 3
 GATEWAYS_MIN = 2
 DAY_S = 86400
+UPPER_HASH_BYTES = 2.5  # per record: the levels of the Merkle tree above the leaves
 
 
 def _count(value):
@@ -25,9 +26,32 @@ def _scaled(value, unit):
     return f"{_count(value / 1000 ** power)} {' kMGTPE'[power].strip()}{unit}"
 
 
+def _values(kind):
+    return SimpleNamespace(**{name: entry["value"] for name, entry in INPUTS[kind].items()})
+
+
+def tiered(users):
+    cost, use = _values("measured"), _values("assumed")
+    messages = users * use.messages * use.catch_up     # per day
+    days = 365 * use.archive_years
+    daily = messages * (cost.segment_bytes + cost.records * cost.hash_bytes)
+    state = users * cost.account_bytes
+    local = (use.tier_days * daily + days * messages * cost.records * UPPER_HASH_BYTES + state)
+
+    def disk_rows(label, size):
+        nodes = ceil(REPLICAS * size / use.utilization / (use.node_disk_tb * 1e12))
+        return {f"Disk space {label}, on all replicas": _scaled(REPLICAS * size, "B"),
+                f"Nodes for the disk space {label}": _count(max(REPLICAS, nodes))}
+
+    return {**disk_rows("without tiering", days * daily + state),
+            **disk_rows("with tiering", local),
+            "Bucket, before its own redundancy": _scaled((days - use.tier_days) * daily, "B"),
+            "Uploads, and the downloads that verify them":
+                _scaled(2 * 8 * daily / DAY_S * use.peak, "bit/s")}
+
+
 def _estimate(users):
-    cost, use = (SimpleNamespace(**{name: entry["value"] for name, entry in INPUTS[kind].items()})
-                 for kind in ("measured", "assumed"))
+    cost, use = _values("measured"), _values("assumed")
 
     def peak(per_day):
         return per_day / DAY_S * use.peak
@@ -77,7 +101,7 @@ def inputs(kind, note_header):
             [[e["title"], f"{e['value']:,}", e["note"]] for e in INPUTS[kind].values()])
 
 
-def estimates():
-    columns = [_estimate(users) for users in SIZES.values()]
+def estimates(estimate=_estimate):
+    columns = [estimate(users) for users in SIZES.values()]
     return (["Extrapolated, at the peak", *SIZES],
             [[name, *(column[name] for column in columns)] for name in columns[0]])
