@@ -101,6 +101,8 @@ void node_tick(struct node *n)
 		checkpoint_release_entries(n, now_ms);
 		if (!node_is_worker(n))
 			disk_monitor_tick(n, now_ms);
+		if (node_journal(n) && !node_is_draining(n) && !node_is_halted(n))
+			journal_continue_purge(node_journal(n));
 		if (node_finish_stop(n, now_ms))
 			return;
 	}

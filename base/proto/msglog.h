@@ -28,8 +28,9 @@
  * The pins let a verifier trust the shards that were added after its trust file was written, and
  * notice a source that omits them (docs/decisions/0049-proofs-across-slot-moves.md).
  *
- * An attestation is a note that one replica cosigns. It states that the replica's segment files no
- * longer contain the payloads whose deletion the first SIZE records of the log have ordered:
+ * An attestation is a note that one replica cosigns. It states that the replica's segment files and
+ * its node's journal files no longer contain the payloads of the erasures that the first SIZE
+ * records of the log have committed:
  *
  *   quipu/CLUSTER/erased/EPOCH/SHARD-of-SHARDS
  *   SIZE

@@ -80,6 +80,16 @@ int node_open_journal(struct node *n, struct err *e)
 			    on_journal_failure, n, e);
 }
 
+uint64_t node_request_journal_purge(struct node *n)
+{
+	return journal_request_purge(n->journal);
+}
+
+bool node_journal_is_purged(const struct node *n, uint64_t mark)
+{
+	return journal_is_purged(n->journal, mark);
+}
+
 struct node_loop *node_loop(const struct node *n)
 {
 	return n->loop;

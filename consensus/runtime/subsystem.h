@@ -101,6 +101,10 @@ void node_request_poll(struct node *n);
 const struct node_config *node_config(const struct node *n);
 const struct node_env *node_env(const struct node *n);
 
+/* Call journal_request_purge() and journal_is_purged() for the journal. Not for a worker. */
+uint64_t node_request_journal_purge(struct node *n);
+bool node_journal_is_purged(const struct node *n, uint64_t mark);
+
 /* Returns true once node_stop() has been called. */
 bool node_is_stopping(const struct node *n);
 

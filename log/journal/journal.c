@@ -279,7 +279,8 @@ static void start_batch(struct journal *j)
 
 	if (j->writing || j->ring.failed || !j->queue.head)
 		return;
-	jring_recycle_corrupt(&j->ring);
+	if (!jring_recycle_corrupt(&j->ring))
+		jring_recycle_for_purge(&j->ring);
 	if (ensure_space(j, jqueue_batch_bytes(&j->queue))) {
 		batch = jqueue_take(&j->queue, UINT64_MAX);
 	} else {
@@ -447,13 +448,36 @@ uint64_t journal_tick(struct journal *j, uint64_t now_us)
 	return UINT64_MAX;
 }
 
-void journal_recycle_corrupt(struct journal *j)
+/* A file's new sequence number takes effect only when a batch is written to it. */
+static void write_first_batch(struct journal *j)
 {
-	if (j->writing || j->ring.failed || j->queue.head || !jring_recycle_corrupt(&j->ring))
-		return;
-	/* A file's new sequence number takes effect only when a batch is written to it. */
 	j->w_head = NULL;
 	write_batch(j, 0, 0);
+}
+
+void journal_recycle_corrupt(struct journal *j)
+{
+	if (!j->writing && !j->ring.failed && !j->queue.head && jring_recycle_corrupt(&j->ring))
+		write_first_batch(j);
+}
+
+uint64_t journal_request_purge(struct journal *j)
+{
+	return jring_request_purge(&j->ring);
+}
+
+bool journal_is_purged(const struct journal *j, uint64_t mark)
+{
+	return jring_is_purged(&j->ring, mark);
+}
+
+void journal_continue_purge(struct journal *j)
+{
+	if (j->ring.failed)
+		return;
+	jring_continue_purge(&j->ring);
+	if (!j->writing && !j->queue.head && jring_recycle_for_purge(&j->ring))
+		write_first_batch(j);
 }
 
 bool journal_idle(const struct journal *j)

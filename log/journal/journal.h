@@ -17,6 +17,9 @@
  * discarded. Any other invalid batch is corruption, and the shards that it may affect are
  * marked faulty.
  *
+ * A recycled file keeps its old bytes beyond the write position. A "purge" destroys all that was
+ * written before some moment: it recycles the files of that time, and zeroes those bytes.
+ *
  * Unless noted otherwise, call these functions only from the disk's event loop. */
 #ifndef QUIPU_LOG_JOURNAL_JOURNAL_H
 #define QUIPU_LOG_JOURNAL_JOURNAL_H
@@ -39,7 +42,8 @@ struct journal_config {
 	/* Total size of all files. To break a deadlock, a ring that stays full for several
 	 * seconds may temporarily grow to about twice this size. */
 	uint64_t max_bytes;
-	uint64_t queue_bytes; /* Limit on queued bytes. */
+	uint64_t queue_bytes;	 /* Limit on queued bytes. */
+	uint64_t purge_delay_us; /* See journal_request_purge(). */
 };
 
 /* The durable state of one shard. Entries [first_index, last_index] can be read; the range is
@@ -129,7 +133,8 @@ void journal_flush(struct journal *j);
  * deadline in monotonic microseconds, or UINT64_MAX. */
 uint64_t journal_tick(struct journal *j, uint64_t now_us);
 
-/* Returns true if no request is queued or in flight and no file is being created or removed. */
+/* Returns true if no request is queued or in flight and no file is being created, removed or
+ * zeroed. */
 bool journal_idle(const struct journal *j);
 
 /* Returns true if queued requests do not fit and no operation in progress will free space.
@@ -142,8 +147,8 @@ bool journal_stalled(const struct journal *j);
 bool journal_nearly_full(const struct journal *j);
 
 /* Returns a shard that should checkpoint because it pins the oldest file that is not free, or
- * UINT32_MAX. A shard is reported only if the ring is 3/4 used or a corrupt file needs
- * recycling. */
+ * UINT32_MAX. A shard is reported only if the ring is 3/4 used or the file needs recycling
+ * because of corruption or a purge. */
 uint32_t journal_pinned_by(const struct journal *j);
 
 /* Retains entries from `index` on for a lagging follower, while the ring is within 3/4 of
@@ -157,6 +162,21 @@ void journal_hold(struct journal *j, uint32_t shard, uint64_t index);
  * previous call on, and for at least JOURNAL_KEEP_MIN_US after they were written. The hold ends
  * JOURNAL_KEEP_LEASE_US after the last call. `now_us` is monotonic. */
 void journal_keep_recent(struct journal *j, uint64_t now_us);
+
+/* Requests the destruction of all that has been written so far, and returns a nonzero mark for
+ * journal_is_purged(). Requests and marks do not survive journal_close().
+ *
+ * A purge starts purge_delay_us after the request or, if that is later, after the end of the
+ * previous purge. A busy ring has overwritten most of its bytes by then. The purge waits for
+ * checkpoints, for journal_keep_recent(), and for the repair of faulty shards. journal_hold()
+ * protects a file from it for purge_delay_us after the file's last write. */
+uint64_t journal_request_purge(struct journal *j);
+
+/* Returns true if no file has a byte that was written before the mark, even after a power cut. */
+bool journal_is_purged(const struct journal *j, uint64_t mark);
+
+/* Recycles one file or zeroes up to 2 MiB, if a purge is due. Call it periodically. */
+void journal_continue_purge(struct journal *j);
 
 /* Applies disk pressure limits: the ring may grow by at most grow_bytes, and unless
  * accept_entries is set, journal_submit() rejects entries other than barriers. Initially there

@@ -1,4 +1,4 @@
-/* Manages the journal's ring of files: recycling, growing and shrinking.
+/* Manages the journal's ring of files: recycling, growing, shrinking and purging.
  *
  * Files are recycled oldest first, so the live sequence numbers are consecutive. A file can be
  * recycled once every shard has checkpointed past its entries and they are not retained for a
@@ -6,9 +6,13 @@
  * preallocates new files by filling them with zeros.
  *
  * An oversized ring shrinks by removing its oldest file. No file is recycled until the removal
- * is durable: if the removed file reappeared after a crash, recovery would find a gap after it. */
+ * is durable: if the removed file reappeared after a crash, recovery would find a gap after it.
+ *
+ * A purge recycles files in the usual order, and zeroes only the bytes beyond the end of a file
+ * that is no longer current. Recovery depends on none of those, so it is safe to interrupt. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "base/server/logf.h"
 #include "log/journal/ring.h"
 
@@ -23,6 +27,7 @@
 /* Larger writes get larger page cache folios, which every later small sync has to scan. */
 #define GROW_CHUNK (128u << 10)
 #define GROW_URGENT_SYNC_BYTES (2u << 20)
+#define WIPE_BYTES (2u << 20) /* Per job, because checkpoints wait for the same thread. */
 #define SHRINK_RETRY_US 60000000
 #define FULL_US 5000000 /* A ring that is full for this long may exceed max_bytes. */
 
@@ -51,6 +56,20 @@ struct jring_space {
 	bool unlinked;
 	struct err shrink_err;
 	uint64_t shrink_retry_us;
+
+	/* A mark is the first file sequence number whose bytes may stay. */
+	struct {
+		uint64_t requested;	 /* The latest mark, until its purge is scheduled. */
+		uint64_t mark, due_us;	 /* The scheduled purge; `mark` is 0 if there is none. */
+		uint64_t recycle_before; /* Files below this sequence number are to be recycled. */
+	} purge;
+
+	/* The job that zeroes the stale bytes of a file, from wipe_from on. */
+	struct disk_work wipe;
+	struct jfile *wiping; /* NULL unless the job is running. */
+	uint64_t wipe_from;
+	int wipe_status;
+	struct err wipe_err;
 };
 
 struct jindex *jring_use_shard(struct jring *ring, uint32_t shard)
@@ -148,13 +167,18 @@ void jring_apply_checkpoint(struct jring *ring, uint32_t shard, uint64_t index, 
 	jring_count_free(ring);
 }
 
+static bool is_kept_for_backup(const struct jring *ring, const struct jfile *f)
+{
+	return ring->keep.until_us && f->file_seq && f->file_seq >= ring->keep.from_seq;
+}
+
 static bool file_is_recyclable(const struct jring *ring, const struct jfile *f, bool ignore_holds)
 {
 	uint32_t s;
 
 	if (!f->file_seq)
 		return true;
-	if (!ignore_holds && ring->keep.until_us && f->file_seq >= ring->keep.from_seq)
+	if (!ignore_holds && is_kept_for_backup(ring, f))
 		return false;
 	for (s = 0; s < ring->n_shards; s++) {
 		const struct jindex *x = &ring->shards[s];
@@ -208,6 +232,12 @@ uint32_t jring_oldest(const struct jring *ring)
 	return oldest;
 }
 
+/* Returns true while the helper thread keeps the oldest file from being recycled. */
+static bool oldest_is_busy(const struct jring *ring, uint32_t oldest)
+{
+	return ring->space->shrinking || ring->space->wiping == &ring->files[oldest];
+}
+
 uint32_t jring_next(const struct jring *ring)
 {
 	uint32_t oldest = jring_oldest(ring);
@@ -215,7 +245,7 @@ uint32_t jring_next(const struct jring *ring)
 	 * does not override them, because it may be temporary. */
 	bool ignore_holds = !below_max(ring) || ring_bytes(ring) * 4 > ring->cfg.max_bytes * 3;
 
-	return oldest != NONE && !ring->space->shrinking &&
+	return oldest != NONE && !oldest_is_busy(ring, oldest) &&
 			       file_is_recyclable(ring, &ring->files[oldest], ignore_holds) ?
 		       oldest :
 		       NONE;
@@ -237,11 +267,22 @@ void jring_count_free(struct jring *ring)
 		ring->space->n_free += i != ring->cur && ring->files[i].file_seq < stop;
 }
 
+/* Returns the lowest sequence number under which any bytes of the file may have been written. */
+static uint64_t oldest_content_seq(const struct jfile *f)
+{
+	return f->end < f->stale_end ? f->stale_seq : f->file_seq ? f->file_seq : UINT64_MAX;
+}
+
 void jring_switch_file(struct jring *ring, uint32_t i)
 {
 	struct jfile *f = &ring->files[i];
 	uint32_t s;
 
+	AN(f != ring->space->wiping);
+	if (ring->cur != NONE)
+		ring->files[ring->cur].closed_us = clock_us(ring->clock);
+	f->stale_seq = oldest_content_seq(f);
+	f->stale_end = max_u64(f->stale_end, f->end);
 	for (s = 0; s < ring->n_shards; s++) {
 		if (f->file_seq && f->last_index[s])
 			jindex_drop_below(&ring->shards[s], f->last_index[s] + 1);
@@ -284,16 +325,22 @@ static bool any_shard_faulty(const struct jring *ring)
 	return false;
 }
 
-/* To reach the corrupt file, every older file is recycled too, each receiving one batch. That
- * wastes space temporarily, so it is skipped in a nearly full ring, which will wrap around soon
- * anyway. */
+/* Leaving a file early wastes space temporarily, so it is skipped in a nearly full ring, which will
+ * wrap around soon anyway. */
+static bool has_space_to_waste(const struct jring *ring)
+{
+	return ring->space->n_free + 1 >= ring->n_files ||
+	       ring_free_bytes(ring) >= ring->cfg.file_size + ring_max(ring) / 4;
+}
+
+/* To reach the corrupt file, every older file is recycled too, each receiving one batch. */
 bool jring_recycle_corrupt(struct jring *ring)
 {
 	uint32_t oldest = jring_oldest(ring);
 
 	/* If cur_off is 0, the previous switch has not been written yet. */
 	if (!jring_recycle_pending(ring) || any_shard_faulty(ring) || ring->space->shrinking ||
-	    !ring->cur_off)
+	    ring->space->wiping || !ring->cur_off)
 		return false;
 	if (oldest == NONE || !file_is_recyclable(ring, &ring->files[oldest], true)) {
 		/* If the current file is the corrupt one, add a file to switch to. */
@@ -301,8 +348,7 @@ bool jring_recycle_corrupt(struct jring *ring)
 			jring_grow(ring, false);
 		return false;
 	}
-	if (ring->space->n_free + 1 < ring->n_files &&
-	    ring_free_bytes(ring) < ring->cfg.file_size + ring_max(ring) / 4)
+	if (!has_space_to_waste(ring))
 		return false;
 	jring_switch_file(ring, oldest);
 	return true;
@@ -331,6 +377,7 @@ uint32_t jring_pinned_by(const struct jring *ring)
 			oldest = i;
 	}
 	if (oldest == NONE || (ring->files[oldest].file_seq > ring->recycle_through &&
+			       ring->files[oldest].file_seq >= ring->space->purge.recycle_before &&
 			       (uint64_t)(used + 1) * ring->cfg.file_size * 4 < ring_max(ring) * 3))
 		return NONE;
 	for (s = 0; s < ring->n_shards; s++)
@@ -341,17 +388,17 @@ uint32_t jring_pinned_by(const struct jring *ring)
 
 /* ---- Growing and shrinking --------------------------------------------------------------- */
 
-/* Fills a file with zeros. The sync of appended entries waits for the zeros that the device is
- * writing, so each chunk is synced separately. Larger steps are faster, and are used once the
- * writer is about to need the file. */
-static int zero_file(struct jring *ring, struct disk_file *f, struct err *e)
+/* Writes zeros from `off` to `end`. The sync of appended entries waits for the zeros that the
+ * device is writing, so each chunk is synced separately. Larger steps are faster, and are used once
+ * the writer is about to need a new file. */
+static int zero_range(struct jring *ring, struct disk_file *f, uint64_t off, uint64_t end,
+		      struct err *e)
 {
-	uint64_t off;
 	uint8_t *chunk = xcalloc(1, GROW_CHUNK);
 	int rv = 0;
 
-	for (off = 0; off < ring->cfg.file_size && !rv; off += GROW_CHUNK) {
-		uint64_t n = ring->cfg.file_size - off;
+	for (; off < end && !rv; off += GROW_CHUNK) {
+		uint64_t n = end - off;
 		struct iovec iov = { chunk, n < GROW_CHUNK ? n : GROW_CHUNK };
 
 		rv = ring->disk->ops->pwritev(f, &iov, 1, off, e);
@@ -375,7 +422,8 @@ static void grow_run(struct disk_work *w)
 	space->grow_status = ring->disk->ops->open(ring->disk, path, DISK_WRITE | DISK_CREATE,
 						   &space->new_file, &space->grow_err);
 	if (!space->grow_status)
-		space->grow_status = zero_file(ring, space->new_file, &space->grow_err);
+		space->grow_status = zero_range(ring, space->new_file, 0, ring->cfg.file_size,
+						&space->grow_err);
 	if (!space->grow_status)
 		space->grow_status = ring->disk->ops->fsync_dir(ring->disk, JOURNAL_DIR,
 								&space->grow_err);
@@ -404,6 +452,7 @@ static void grow_done(struct disk_work *w)
 	struct jring_space *space = ring->space;
 
 	space->growing = false;
+	atomic_store(&space->grow_urgent, false);
 	if (ring->failed)
 		return;
 	if (space->grow_status == ERR_NOSPACE) {
@@ -425,10 +474,11 @@ void jring_grow(struct jring *ring, bool urgent)
 {
 	struct jring_space *space = ring->space;
 
-	if (urgent || !space->growing)
-		atomic_store(&space->grow_urgent, urgent);
+	if (urgent && space->growing)
+		atomic_store(&space->grow_urgent, true);
 	if (space->growing || !jring_may_grow(ring) || clock_us(ring->clock) < space->grow_retry_us)
 		return;
+	atomic_store(&space->grow_urgent, urgent);
 	space->growing = true;
 	space->grown_bytes += ring->cfg.file_size;
 	space->grow_left -= space->grow_left < ring->cfg.file_size ? space->grow_left :
@@ -513,9 +563,9 @@ void jring_shrink(struct jring *ring)
 	uint32_t i = jring_oldest(ring);
 
 	/* Recycling pauses during the removal, so the current file must be at least half empty. */
-	if (!space->checkpointed || space->shrinking || space->growing || ring->failed ||
-	    i == NONE || left < ring->cfg.max_bytes || ring->n_files < 3 ||
-	    space->n_free * 2 < ring->n_files || ring->cur_off * 2 > ring->cfg.file_size ||
+	if (!space->checkpointed || jring_is_resizing(ring) || ring->failed || i == NONE ||
+	    left < ring->cfg.max_bytes || ring->n_files < 3 || space->n_free * 2 < ring->n_files ||
+	    ring->cur_off * 2 > ring->cfg.file_size ||
 	    clock_us(ring->clock) < space->shrink_retry_us)
 		return;
 	space->checkpointed = false;
@@ -566,7 +616,7 @@ uint64_t jring_grown_bytes(const struct jring *ring)
 
 bool jring_is_resizing(const struct jring *ring)
 {
-	return ring->space->growing || ring->space->shrinking;
+	return ring->space->growing || ring->space->shrinking || ring->space->wiping;
 }
 
 int jring_create_first(struct jring *ring, struct err *e)
@@ -580,5 +630,118 @@ int jring_create_first(struct jring *ring, struct err *e)
 	else
 		files_add(ring, space->new_file);
 	space->new_file = NULL;
+	atomic_store(&space->grow_urgent, false);
 	return space->grow_status;
+}
+
+/* ---- Purging ----------------------------------------------------------------------------- */
+
+uint64_t jring_request_purge(struct jring *ring)
+{
+	return ring->space->purge.requested = ring->next_file_seq;
+}
+
+bool jring_is_purged(const struct jring *ring, uint64_t mark)
+{
+	for (uint32_t i = 0; i < ring->n_files; i++)
+		if (oldest_content_seq(&ring->files[i]) < mark)
+			return false;
+	return !ring->space->shrinking;
+}
+
+static void wipe_run(struct disk_work *w)
+{
+	struct jring *ring = w->arg;
+	struct jring_space *space = ring->space;
+
+	space->wipe_err = (struct err){ 0 };
+	space->wipe_status = zero_range(ring, space->wiping->file, space->wipe_from,
+					space->wiping->stale_end, &space->wipe_err);
+}
+
+static void wipe_done(struct disk_work *w)
+{
+	struct jring *ring = w->arg;
+	struct jring_space *space = ring->space;
+	struct jfile *f = space->wiping;
+
+	space->wiping = NULL;
+	if (ring->failed)
+		return;
+	if (space->wipe_status == ERR_NOSPACE) { /* on a copy-on-write file system */
+		log_event(LOG_WARN, "journal_nospace", "reason=%s", log_quote(space->wipe_err.msg));
+		space->purge.due_us = clock_us(ring->clock) + GROW_RETRY_US;
+	} else if (space->wipe_status) {
+		ring->resized(ring, &space->wipe_err);
+		return;
+	} else {
+		f->stale_end = space->wipe_from;
+	}
+	ring->resized(ring, NULL);
+}
+
+/* Returns true if it started a job. The zeros are written back to front, so that the progress
+ * counts even if the file is recycled between two jobs. */
+static bool start_wipe(struct jring *ring)
+{
+	struct jring_space *space = ring->space;
+	/* The writer must not have to wait for its next file. */
+	uint32_t next = ring->cur_off * 2 > ring->cfg.file_size ? jring_oldest(ring) : NONE;
+
+	for (uint32_t i = 0; i < ring->n_files; i++) {
+		struct jfile *f = &ring->files[i];
+
+		if (i == ring->cur || i == next || f->file_seq < space->purge.mark ||
+		    oldest_content_seq(f) >= space->purge.mark)
+			continue;
+		space->wiping = f;
+		space->wipe_from = f->stale_end - min_u64(f->stale_end - f->end, WIPE_BYTES);
+		space->wipe = (struct disk_work){ .run = wipe_run, .done = wipe_done, .arg = ring };
+		ring->disk->ops->work(ring->disk, &space->wipe);
+		return true;
+	}
+	return false;
+}
+
+void jring_continue_purge(struct jring *ring)
+{
+	auto purge = &ring->space->purge;
+	uint64_t now_us = clock_us(ring->clock);
+	uint32_t oldest;
+
+	purge->recycle_before = 0;
+	if (!purge->mark || jring_is_purged(ring, purge->mark)) {
+		purge->mark = purge->requested;
+		purge->requested = 0;
+		purge->due_us = now_us + ring->cfg.purge_delay_us;
+		return;
+	}
+	if (now_us < purge->due_us || jring_is_resizing(ring) || any_shard_faulty(ring) ||
+	    start_wipe(ring))
+		return;
+	/* The remaining bytes are in a file from before the mark, or beyond the write position. */
+	oldest = jring_oldest(ring);
+	if (oldest == NONE)
+		jring_grow(ring, false);
+	else
+		purge->recycle_before = ring->files[oldest].file_seq + 1;
+}
+
+bool jring_recycle_for_purge(struct jring *ring)
+{
+	uint32_t oldest = ring->space->purge.recycle_before ? jring_oldest(ring) : NONE;
+	const struct jfile *f;
+	bool holds_expired;
+
+	if (oldest == NONE || !ring->cur_off || oldest_is_busy(ring, oldest))
+		return false;
+	f = &ring->files[oldest];
+	/* A follower that is down must not keep the payloads on this node for ever. */
+	holds_expired = clock_us(ring->clock) - f->closed_us >= ring->cfg.purge_delay_us;
+	if (f->file_seq >= ring->space->purge.recycle_before || is_kept_for_backup(ring, f) ||
+	    !file_is_recyclable(ring, f, holds_expired) || !has_space_to_waste(ring))
+		return false;
+	ring->space->purge.recycle_before = 0;
+	jring_switch_file(ring, oldest);
+	return true;
 }

@@ -14,13 +14,17 @@ struct jfile {
 	uint64_t file_seq;    /* 0 if the file holds no data. */
 	uint64_t end;	      /* Durable length since the file was last recycled. */
 	uint64_t *last_index; /* The highest entry index in this file, per shard. */
+	uint64_t closed_us;   /* When the file was last current, or when the journal was opened. */
+	/* The bytes from `end` to stale_end may remain from earlier uses of the file, whose
+	 * sequence numbers are at least stale_seq. */
+	uint64_t stale_end, stale_seq;
 };
 
 struct jring {
 	struct disk *disk;
 	struct clock *clock;
 	struct journal_config cfg;
-	/* Runs once a file has been added or removed. `fatal` is NULL on success. */
+	/* Runs once a file has been added, removed or zeroed. `fatal` is NULL on success. */
 	void (*resized)(struct jring *ring, const struct err *fatal);
 	bool failed; /* Nothing more may be written. */
 
@@ -90,6 +94,12 @@ void jring_shrink(struct jring *ring);
  * switched. No write may be in flight. */
 bool jring_recycle_corrupt(struct jring *ring);
 
+/* If a purge is due, starts to zero stale bytes, or else selects the next file for recycling. */
+void jring_continue_purge(struct jring *ring);
+
+/* Like jring_recycle_corrupt(), for the file that jring_continue_purge() has selected. */
+bool jring_recycle_for_purge(struct jring *ring);
+
 /* Lets a ring that has been full for too long exceed max_bytes. Called on every tick. */
 void jring_grow_if_stuck(struct jring *ring, bool full, uint64_t now_us);
 
@@ -99,11 +109,13 @@ int jring_create_first(struct jring *ring, struct err *e);
 /* Advances the checkpoint index of the shard, which may free files. */
 void jring_apply_checkpoint(struct jring *ring, uint32_t shard, uint64_t index, uint64_t term);
 
-/* Returns true while a file is being added or removed. */
+/* Returns true while a file is being added, removed or zeroed. */
 bool jring_is_resizing(const struct jring *ring);
 
 /* These implement the functions of the same names in journal.h. */
 bool jring_recycle_pending(const struct jring *ring);
+uint64_t jring_request_purge(struct jring *ring);
+bool jring_is_purged(const struct jring *ring, uint64_t mark);
 bool jring_nearly_full(const struct jring *ring);
 uint32_t jring_pinned_by(const struct jring *ring);
 uint64_t jring_grown_bytes(const struct jring *ring);

@@ -240,6 +240,8 @@ static int scan_file(struct scan *sc, uint32_t i)
 
 	if (rv)
 		return err_wrap(sc->e, "journal file %08u", f->number);
+	f->stale_end = sc->file_size;
+	f->closed_us = clock_us(ring->clock);
 	rv = jf_get_header(&h, p);
 	if (rv == ERR_VERSION) {
 		uint32_t version = get_u32(p + 8);

@@ -27,18 +27,36 @@ static bool is_member(const struct msglog_signers *set, uint64_t node, const str
 	return false;
 }
 
-/* Returns false if the replica has deletions to finish first. */
+/* Later erasures wait for the next purge, so that a stream of them cannot postpone this one. */
+static void destroy_payloads(struct attester *a, struct fsm *m, uint64_t end)
+{
+	struct erasure_wait *wait = &a->waits[m->shard];
+
+	if (wait->purge_mark && node_journal_is_purged(a->node, wait->purge_mark)) {
+		wait->destroyed_end = wait->purging_end;
+		wait->purge_mark = 0;
+	}
+	/* A deletion follows a checkpoint, so the payloads' entries are no longer queued. */
+	if (!wait->purge_mark && wait->destroyed_end < end && store_deletions_done(m->store, end)) {
+		wait->purging_end = end;
+		wait->purge_mark = node_request_journal_purge(a->node);
+	}
+}
+
+/* Returns false if the replica has payloads to destroy first. */
 static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_key *key)
 {
 	uint32_t node = (uint32_t)node_id(a->node);
-	uint64_t size = erasure_committed_end(m);
+	uint64_t end = erasure_committed_end(m), size;
 	struct buf note = BUF_INIT;
 	struct msglog_signers set;
 
-	if (!size || audit_is_attested(m, node, size, audit_get_state(m).signers_version) ||
+	if (!end || audit_is_attested(m, node, end, audit_get_state(m).signers_version) ||
 	    !audit_get_signers(m, &set) || !is_member(&set, node, key))
 		return true;
-	if (!store_deletions_done(m->store, size))
+	destroy_payloads(a, m, end);
+	size = a->waits[m->shard].destroyed_end;
+	if (!size || audit_is_attested(m, node, size, set.version))
 		return false;
 	msglog_attestation_put(&note, &set, size, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);
@@ -67,6 +85,11 @@ static void check_shard(struct attester *a, struct fsm *m, const struct sign_key
 		a->longest_wait_ms, now_ms - min_u64(wait->commit_since_ms, wait->attest_since_ms));
 }
 
+void attester_forget(struct attester *a, uint32_t shard)
+{
+	a->waits[shard] = (struct erasure_wait){ 0 };
+}
+
 void attester_tick(struct attester *a, const struct sign_key *key)
 {
 	for (unsigned i = 0; i < SHARDS_PER_TICK && !a->proposing; i++) {
@@ -75,7 +98,7 @@ void attester_tick(struct attester *a, const struct sign_key *key)
 		if (m)
 			check_shard(a, m, key);
 		else
-			a->waits[a->next_shard] = (struct erasure_wait){ 0 };
+			attester_forget(a, a->next_shard);
 		if (++a->next_shard < node_shard_count(a->node))
 			continue;
 		metric_set(M_ERASURE_STALLED, a->longest_wait_ms / 1000);

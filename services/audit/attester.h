@@ -1,9 +1,10 @@
 /* Attests that this node's replicas have destroyed the payloads of erased accounts.
  *
- * Once a replica's files reflect every deletion up to the latest RECORD_ERASE_COMMITTED, the node
- * signs that (base/proto/msglog.h) and appends it to the shard's log. One attestation covers all
- * earlier erasures. The node repeats it for each new signer set, so that one set is complete even
- * if replicas move meanwhile. Call the function from the node's event loop. */
+ * Once a replica's segments reflect every deletion up to a RECORD_ERASE_COMMITTED, the node purges
+ * its journal. It then signs an attestation (base/proto/msglog.h) and appends it to the shard's
+ * log. One attestation covers all earlier erasures. The node repeats it for each new signer set, so
+ * that one set is complete even if replicas move meanwhile. After a restart, it purges the journal
+ * again. Call the functions from the node's event loop. */
 #ifndef QUIPU_SERVICES_AUDIT_ATTESTER_H
 #define QUIPU_SERVICES_AUDIT_ATTESTER_H
 
@@ -21,9 +22,13 @@ struct attester {
 	uint32_t next_shard;
 	struct service_call call;
 	bool proposing;
-	/* For the metric, in monotonic time: since when a due erasure has waited with this
-	 * erasure_committed_end(), and since when the replica has been unable to attest. */
 	struct erasure_wait {
+		/* Values of erasure_committed_end(): the one up to which the payloads are
+		 * destroyed, and the one for which that is true once `purge_mark` is reached. */
+		uint64_t destroyed_end, purging_end;
+		uint64_t purge_mark; /* 0 unless the replica waits for a purge */
+		/* For the metric, in monotonic time: since when a due erasure has waited with this
+		 * erasure_committed_end(), and since when the replica has been unable to attest. */
 		uint64_t committed_end, commit_since_ms, attest_since_ms;
 	} waits[SHARDS_MAX];
 	uint64_t longest_wait_ms; /* in the current round over the shards */
@@ -31,5 +36,8 @@ struct attester {
 
 /* Checks a few shards. Call it periodically, with the node's cosigning key. */
 void attester_tick(struct attester *a, const struct sign_key *key);
+
+/* Reports that the replica is closing. Its successor may receive the payloads again. */
+void attester_forget(struct attester *a, uint32_t shard);
 
 #endif

@@ -741,7 +741,13 @@ static void on_close(void *arg)
 	free(s);
 }
 
+static void on_replica_closing(void *arg, uint32_t shard)
+{
+	attester_forget(&((struct audit_signer *)arg)->attester, shard);
+}
+
 static const struct subsystem_ops handlers = {
+	.replica_closing = on_replica_closing,
 	.tick = on_tick,
 	.leadership = on_leadership,
 	.fsm_events = on_events,

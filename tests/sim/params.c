@@ -225,6 +225,7 @@ void params_draw(struct params *p, uint64_t seed)
 	p->cluster.loop.shard_loops = (unsigned)PICK(&r, 0, 0, 1, 2, 3);
 	if (p->cluster.nodes > 1 && !rand_below(&r, 3))
 		p->weight[FAULT_ADDRESS] = 1 + (unsigned)rand_below(&r, 6);
+	p->cluster.node.journal.purge_delay_us = PICK(&r, 200000, 2000000);
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)

@@ -440,6 +440,7 @@ static void run_phases(struct run *r)
 	key_workload_start(r);
 	push_workload_start(r);
 	media_workload_start(r);
+	journal_purge_start(r);
 	consumer_workload_start(r);
 	move_workload_start(r);
 	chaos_start(r);
@@ -461,6 +462,7 @@ static void run_phases(struct run *r)
 	key_workload_check_end(r);
 	push_workload_check_end(r);
 	media_workload_check_end(r);
+	journal_purge_check_end(r);
 	consumer_workload_check_end(r);
 	move_workload_check_end(r);
 	hold_workload_check_end(r);

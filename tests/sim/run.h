@@ -113,6 +113,8 @@ enum cover {
 	COVER_ORIGIN_COPY,
 	COVER_ORIGIN_DUPLICATE,
 	COVER_STUCK,
+	COVER_HELD_FILE,
+	COVER_JOURNAL_PURGED,
 	COVER_BIT_FLIP,
 	COVER_INVITATION_DROP,
 	COVER_CHECKPOINT,
@@ -243,6 +245,7 @@ struct run {
 	struct group_workload *groups;
 	struct key_workload *keys;
 	struct push_workload *push;
+	uint64_t index_before_erasure[SHARDS_MAX]; /* an entry before the first committed one */
 	struct media_workload *media;
 	struct consumer_workload *consumers;
 	struct rand rand; /* for workloads and faults */
@@ -264,7 +267,13 @@ struct run {
 	uint64_t last_move;	 /* ID of the latest slot move that was accepted */
 	uint64_t erased;	 /* the account whose erasure was requested, or 0 */
 	bool erasure_acked;	 /* the erasure was acknowledged */
-	enum { HOLD_NONE, HOLD_PLACING, HOLD_PLACED, HOLD_IN_FORCE, HOLD_RELEASING } hold;
+	enum hold_phase {
+		HOLD_NONE,
+		HOLD_PLACING,
+		HOLD_PLACED,
+		HOLD_IN_FORCE,
+		HOLD_RELEASING
+	} hold;
 	uint64_t release_us;	  /* when the hold is released */
 	uint64_t readonly_us;	  /* when a shard was last read-only from disk pressure, or 0 */
 	uint64_t read_leaders_us; /* earliest time for the next chaos_two_leaders() reads */
@@ -351,6 +360,10 @@ uint32_t key_workload_notice_count(const struct run *r, uint64_t account);
 /* Returns true if a list, acknowledged or not, has removed the device. */
 bool key_workload_dropped(const struct run *r, uint64_t account, uint32_t device);
 void key_workload_check_end(struct run *r);
+
+/* journal_purge.c */
+void journal_purge_start(struct run *r);
+void journal_purge_check_end(struct run *r);
 
 /* workload_push.c */
 void push_workload_start(struct run *r);

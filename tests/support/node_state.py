@@ -27,6 +27,11 @@ def on_disk(node, body):
     return any(body in path.read_bytes() for path in segments(node))
 
 
+@retry_if_file_vanishes
+def files_containing(node, body):
+    return [path for path, data in contents(node).items() if body in data]
+
+
 def stored_files(node):
     """Returns the names of the staged files and of the finished objects."""
     media_dir = node.data / "media"

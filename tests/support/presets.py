@@ -11,6 +11,7 @@ SMALL = ["shards.count=2", "journal.file_size=4MiB", "store.segment_size=1MiB",
 FAST_PUSH = ["push.grace=100ms", "push.min_interval=1s"]
 FAST_RETENTION = ["shards.count=1", "store.segment_size=64KiB", "checkpoint.age=1s",
             "journal.file_size=1MiB", "journal.max=8MiB", "journal.queue=2MiB",
+            "journal.purge_delay=1s",
             "retain.period=1s", "retain.rate=64MiB",
             "retain.roll_age=1s"]
 

@@ -13,7 +13,7 @@ from support.api.traffic import send
 from support.audit.forgery import read_bundle, sign_cut, write_bundle
 from support.audit.msglog import b64, load_key, root
 from support.audit.verify import DELETED, FAILED, NOT_ERASED, SETTINGS, VERIFIED, Auditor
-from support.node_state import on_disk
+from support.node_state import files_containing, on_disk
 from support.presets import FAST_RETENTION, running
 from support.programs import json_lines, run_program
 from support.server import AdminError, Cluster, metric
@@ -186,6 +186,41 @@ def test_erasure_is_certified_only_after_every_replica_has_attested(work_dir):
         await_state(auditor, erased, "complete")
         assert not any(on_disk(n, body) for n in cluster.nodes.values())
         assert "(node 1, node 2, node 3)" in certify(auditor, erased).stdout
+
+
+def test_no_file_of_any_node_has_a_payload_once_the_erasure_is_certified(work_dir):
+    with Cluster(shards=2, settings=[*SETTINGS, *FAST_RETENTION, "shards.count=2"]) as cluster:
+        node, restarted = cluster.nodes[1], cluster.nodes[3]
+        auditor = Auditor(node, work_dir)
+        erased, other, sender = (device_in_shard(node, shard) for shard in (0, 0, 1))
+        bodies = []
+        for _ in range(4):      # Fills more than one journal file.
+            send(node, sender, [(other.account, os.urandom(20000)) for _ in range(20)])
+            bodies += [send_secret(node, d, erased.account) for d in (sender, other)]
+        for n in cluster.nodes.values():
+            until(lambda: any(p.suffix == ".jnl" for p in files_containing(n, bodies[-1])),
+                  "the replication")
+        node.admin("account-erase", account=hex_id(erased))
+        await_deletion(restarted, *bodies)
+        restarted.kill()
+        restarted.start()
+        await_state(auditor, erased, "complete")
+        assert "its journal no longer" in certify(auditor, erased).stdout
+        # A part suffices, because a payload's start may have been overwritten.
+        assert [path for n in cluster.nodes.values() for body in bodies
+                for part in (body[:32], body[-32:]) for path in files_containing(n, part)] == []
+
+
+def test_stream_of_erasures_does_not_postpone_an_attestation(node, auditor):
+    def erase_another():
+        (account,), (sender,) = new_accounts(node, 2)
+        send(node, sender, [(account.account, b"x")])
+        node.admin("account-erase", account=hex_id(account))
+        return hex_id(account)
+
+    first = erase_another()
+    until(lambda: erase_another() and erasures(auditor).get(first) == "complete",
+          "the first attestation")
 
 
 def test_certificate_covers_the_former_shards_of_an_account(node, auditor):

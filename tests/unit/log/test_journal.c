@@ -3,6 +3,8 @@
  * test_journal_ring.c for the behavior of a full journal. */
 #include "tests/unit/log/journal_fixture.h"
 
+static uint64_t tags; /* the number of entries that have been generated */
+
 static void on_crash(void *arg)
 {
 	((struct fixture *)arg)->crashed = true;
@@ -16,7 +18,6 @@ static uint32_t payload_len(uint64_t tag)
 /* Submits a random request for a random shard, as Raft would, and updates the model. */
 static void submit_random_request(struct fixture *fx)
 {
-	static uint64_t tags;
 	uint32_t s = (uint32_t)rand_below(&fx->rand, SHARDS);
 	struct shard_model *m = &fx->shard[s];
 	struct req *q = xcalloc(1, sizeof *q);
@@ -216,6 +217,169 @@ static void test_writes_survive_crashes_while_ring_shrinks(void **state)
 	print_message("the ring shrank in %u rounds\n", shrunk);
 	assert_true(shrunk > 20);
 }
+
+/* ---- Purging ----------------------------------------------------------------------------- */
+
+/* Returns true if any journal file has the start of a payload whose tag is at most `last_tag`. */
+static bool has_payload_up_to(struct fixture *fx, uint64_t last_tag)
+{
+	const struct jring *ring = journal_ring(fx->j);
+	uint8_t *bytes = xmalloc(fx->cfg.file_size), want[32];
+	bool found = false;
+
+	for (const struct jfile *f = ring->files; f < ring->files + ring->n_files; f++) {
+		size_t n;
+
+		assert_int_equal(
+			fx->disk->ops->pread(f->file, bytes, fx->cfg.file_size, 0, &n, NULL), 0);
+		for (size_t at = 0; at + sizeof want <= n; at += 8) {
+			if (bytes[at] != 1 || get_u64(bytes + at + 1) > last_tag)
+				continue;
+			fill_payload(want, sizeof want, get_u64(bytes + at + 1));
+			found |= !memcmp(bytes + at, want, sizeof want);
+		}
+	}
+	free(bytes);
+	return found;
+}
+
+static void finish_requests(struct fixture *fx)
+{
+	while (fx->in_flight && !fx->crashed)
+		step(fx);
+}
+
+static void checkpoint_all(struct fixture *fx)
+{
+	finish_requests(fx);
+	for (uint32_t s = 0; s < SHARDS && !fx->crashed; s++) {
+		struct shard_model *m = &fx->shard[s];
+		struct req *q;
+
+		if (m->checkpoint == m->durable_last)
+			continue;
+		q = xcalloc(1, sizeof *q);
+		q->fx = fx;
+		q->checkpoint = m->checkpoint = m->durable_last;
+		q->r = (struct journal_req){ .shard = s,
+					     .has_checkpoint = true,
+					     .checkpoint_index = m->checkpoint,
+					     .checkpoint_term = m->term_of[m->checkpoint],
+					     .cb = on_done };
+		assert_int_equal(journal_submit(fx->j, &q->r), 0);
+		track_request(fx, q);
+	}
+	finish_requests(fx);
+}
+
+static void write_randomly(struct fixture *fx, unsigned requests)
+{
+	for (unsigned i = 0; i < requests && !fx->crashed; i++) {
+		submit_random_request(fx);
+		if (i % 8 == 7)
+			checkpoint_all(fx);
+	}
+	checkpoint_all(fx);
+}
+
+/* Returns true if the purge ends within 200 steps. A `busy` journal is written meanwhile. */
+static bool run_purge(struct fixture *fx, uint64_t mark, bool busy)
+{
+	for (unsigned i = 0; i < 200 && !fx->crashed && !journal_is_purged(fx->j, mark); i++) {
+		if (busy && rand_below(&fx->rand, 2))
+			submit_random_request(fx);
+		journal_flush(fx->j);
+		journal_continue_purge(fx->j);
+		if (busy)
+			write_randomly(fx, (unsigned)rand_below(&fx->rand, 20));
+		while (!busy && sim_step(&fx->sim, &(int){ 0 }))
+			;
+	}
+	return !fx->crashed && journal_is_purged(fx->j, mark);
+}
+
+static void test_purge_destroys_earlier_payloads_and_survives_crashes(void **state)
+{
+	struct fixture *fx = xmalloc(sizeof *fx);
+	unsigned completed = 0, interrupted = 0;
+
+	(void)state;
+	for (uint64_t seed = 1; seed <= 60; seed++) {
+		fixture_init(fx, seed);
+		for (unsigned round = 0; round < 6; round++) {
+			uint64_t last_tag;
+			bool purged;
+
+			write_randomly(fx, 10 + (unsigned)rand_below(&fx->rand, 200));
+			last_tag = tags;
+			assert_true(has_payload_up_to(fx, last_tag));
+			disk_sim_crash_at(fx->ds, 1 + rand_below(&fx->rand, seed % 2 ? 200 : 40),
+					  on_crash, fx);
+			purged = run_purge(fx, journal_request_purge(fx->j), seed % 2);
+			assert_true(purged || fx->crashed);
+			disk_sim_crash_at(fx->ds, 0, NULL, NULL);
+			fx->crashed = true;
+			assert_int_equal(restart(fx).code, 0);
+			fx->crashed = false;
+			verify_and_resync_model(fx);
+			assert_false(purged && has_payload_up_to(fx, last_tag));
+			completed += purged;
+			interrupted += !purged;
+		}
+		fixture_free(fx);
+	}
+	print_message("%u purges completed, %u were interrupted\n", completed, interrupted);
+	assert_true(completed > 60 && interrupted > 60);
+	free(fx);
+}
+
+static void advance_clock(struct fixture *fx, uint64_t us)
+{
+	fx->sim.now_us += us;
+	journal_tick(fx->j, fx->sim.now_us);
+}
+
+static void test_purge_waits_for_its_delay_for_followers_and_for_backups(void **state)
+{
+	const uint64_t delay_us = JOURNAL_KEEP_MIN_US;
+	struct fixture *fx = xmalloc(sizeof *fx);
+	uint64_t mark, ops;
+
+	(void)state;
+	fixture_init(fx, 1);
+	fx->cfg.purge_delay_us = delay_us;
+	assert_int_equal(restart(fx).code, 0);
+	write_randomly(fx, 20);
+	advance_clock(fx, delay_us);
+	assert_false(run_purge(fx, 1, false)); /* nothing was requested */
+	ops = disk_sim_ops_done(fx->ds);
+	mark = journal_request_purge(fx->j);
+	assert_false(run_purge(fx, mark, false));
+	assert_int_equal(disk_sim_ops_done(fx->ds), ops);
+
+	journal_hold(fx->j, 0, 1);
+	advance_clock(fx, delay_us);
+	assert_false(run_purge(fx, mark, false));
+	assert_int_equal(journal_shard(fx->j, 0)->first_index, 1);
+	journal_keep_recent(fx->j, fx->sim.now_us);
+	advance_clock(fx, delay_us);
+	assert_false(run_purge(fx, mark, false));
+	assert_int_equal(journal_shard(fx->j, 0)->first_index, 1);
+	advance_clock(fx, JOURNAL_KEEP_LEASE_US);
+	assert_true(run_purge(fx, mark, false)); /* in spite of the follower */
+
+	/* The next purge waits again, and does not enlarge the ring. */
+	journal_continue_purge(fx->j);
+	mark = journal_request_purge(fx->j);
+	assert_false(run_purge(fx, mark, false));
+	advance_clock(fx, delay_us);
+	assert_true(run_purge(fx, mark, false));
+	assert_int_equal(journal_ring(fx->j)->n_files, 2);
+	fixture_free(fx);
+	free(fx);
+}
+
+/* ---- Corruption -------------------------------------------------------------------------- */
 
 /* Writes n entries, alternating between shards 0 and 1, each in its own commit batch. */
 static void write_entries(struct fixture *fx, unsigned n)
@@ -450,6 +614,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_acknowledged_writes_survive_crashes),
 		cmocka_unit_test(test_writes_survive_crashes_while_ring_shrinks),
+		cmocka_unit_test(test_purge_destroys_earlier_payloads_and_survives_crashes),
+		cmocka_unit_test(test_purge_waits_for_its_delay_for_followers_and_for_backups),
 		cmocka_unit_test(test_corruption_marks_only_the_affected_shard_faulty),
 		cmocka_unit_test(test_corruption_before_replica_removal_is_ignored),
 		cmocka_unit_test(test_torn_tail_is_discarded),

@@ -9,7 +9,8 @@
 #include <string.h>
 
 static const char *const not_attested[] = {
-	"The nodes' journals, until they are overwritten, and backups that were made earlier.",
+	"Backups that were made earlier.",
+	"Files that a node has set aside after a fault, or has kept from an unfinished transfer.",
 	"The disks of nodes that had stopped being replicas, and disk blocks that were freed.",
 	"Copies from a cancelled slot move, on replicas that this audit has not read.",
 	"Attachments and the account's profile, which the cluster deletes outside the signed log.",
@@ -57,8 +58,9 @@ static json_t *describe_destruction(const struct erasure_status *s, const char *
 			buf_printf(&nodes, "%snode %u", i ? ", " : "", part->nodes[i]);
 		add_sentence(
 			list,
-			"By %s, every replica of shard %u (%.*s) had signed that its log files no "
-			"longer contain the content of any message in the account's inbox.",
+			"By %s, every replica of shard %u (%.*s) had signed that its log files and "
+			"its journal no longer contain the content of any message in the account's "
+			"inbox.",
 			format_time(time, part->attested_s), part->shard, (int)nodes.len,
 			(const char *)nodes.data);
 		buf_release(&nodes);
