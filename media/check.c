@@ -1,5 +1,6 @@
 /* Verifies media objects. For each shard that this node leads, it reads the usage totals, pages
- * through the rows and compares each final object with the store. One request runs at a time. */
+ * through the rows and compares each final object and held copy with the store.
+ * One request runs at a time. */
 #include "consensus/retention/retention.h"
 #include "media/check.h"
 #include "media/service.h"
@@ -110,7 +111,8 @@ static void request_page(struct media_check *c)
 
 static void check_next_object(struct media_check *c)
 {
-	while (c->page_offset < c->page.len && current_row(c)->state != MEDIA_FINAL)
+	while (c->page_offset < c->page.len && current_row(c)->state != MEDIA_FINAL &&
+	       current_row(c)->state != MEDIA_HELD)
 		c->page_offset += LIST_ENTRY_SIZE;
 	if (c->page_offset < c->page.len)
 		read_object(c);
@@ -128,7 +130,9 @@ static void on_usage(void *arg, const struct media_get_usage_response *res)
 	c->failed += res->status != ST_OK;
 	c->bytes += res->bytes;
 	c->objects += res->objects;
-	if (c->depth == CHECK_COUNT || !res->rows) {
+	c->held_bytes += res->held_bytes;
+	c->held_objects += res->held_objects;
+	if (c->depth == CHECK_COUNT || (!res->rows && !res->held_objects)) {
 		c->shard++;
 		check_next_shard(c);
 		return;

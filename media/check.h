@@ -24,10 +24,11 @@ struct media_check {
 	/* Called once at the end, possibly before media_check_start() returns. */
 	void (*done)(struct media_check *c);
 	void *arg;
-	uint32_t shards, failed;	 /* shards visited; those whose query failed */
-	uint64_t objects, bytes;	 /* totals, including unfinished uploads */
-	uint64_t seen, missing, corrupt; /* objects checked; of those, absent and damaged ones */
-	struct buf bad;			 /* names of bad objects, MEDIA_NAME_SIZE bytes each */
+	uint32_t shards, failed;	   /* shards visited; those whose query failed */
+	uint64_t objects, bytes;	   /* totals, including unfinished uploads */
+	uint64_t held_objects, held_bytes; /* held copies, which those totals exclude */
+	uint64_t seen, missing, corrupt;   /* objects checked; of those, absent and damaged ones */
+	struct buf bad;			   /* names of bad objects, MEDIA_NAME_SIZE bytes each */
 	/* Private to check.c. */
 	struct media_service *media;
 	struct service_call call;

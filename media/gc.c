@@ -9,6 +9,7 @@
 #include "consensus/cluster/time_sync.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
+#include "media/cdn/object_copy.h"
 #include "media/gc.h"
 #include "media/metadata/command.h"
 #include "media/service.h"
@@ -38,7 +39,12 @@ struct media_gc {
 	uint32_t shard;
 	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
 	unsigned n, i;
-	bool full; /* the batch was full, so the shard may have more */
+	bool full;	   /* the batch was full, so the shard may have more */
+	struct buf copies; /* the held copies that the batch still needs, in the order of `ids` */
+	struct object_copy copy;
+	bool copying;
+	uint64_t held_bytes; /* in the shards that the pass has left, and in the current one */
+	uint64_t shard_held_bytes;
 	/* Orphan scan. */
 	enum scan_area area;
 	struct buf names; /* the current page; processed names are emptied */
@@ -82,6 +88,13 @@ static void prepare_store_call(struct media_gc *gc, struct media_store *s, const
 
 /* ---- Expired objects --------------------------------------------------------------------- */
 
+static void skip_to_next_shard(struct media_gc *gc)
+{
+	gc->held_bytes += gc->shard_held_bytes;
+	gc->shard++;
+	query_expired(gc);
+}
+
 static void on_deletion_committed(void *arg, const struct media_mark_deleted_response *res)
 {
 	struct media_gc *gc = arg;
@@ -92,8 +105,9 @@ static void on_deletion_committed(void *arg, const struct media_mark_deleted_res
 		metric_add_label(M_MEDIA_GC_DELETED, "expired", gc->n);
 	}
 	if (res->status || !gc->full)
-		gc->shard++;
-	query_expired(gc);
+		skip_to_next_shard(gc);
+	else
+		query_expired(gc);
 }
 
 static void remove_next(struct media_gc *gc);
@@ -106,8 +120,7 @@ static void on_removed(struct media_store_call *sc, int status, const struct err
 	if (status) { /* the row remains, so the next pass retries */
 		log_event(LOG_WARN, "media_delete_failed", "name=%s reason=%s", sc->name,
 			  log_quote(e->msg));
-		gc->shard++;
-		query_expired(gc);
+		skip_to_next_shard(gc);
 		return;
 	}
 	if (gc->media->workers)
@@ -116,22 +129,73 @@ static void on_removed(struct media_store_call *sc, int status, const struct err
 	remove_next(gc);
 }
 
-static void remove_next(struct media_gc *gc)
+static void delete_bytes(struct media_gc *gc)
 {
 	char name[MEDIA_NAME_SIZE];
 
-	if (gc->i == gc->n) {
+	media_id_format(name, gc->ids + gc->i * MEDIA_ID);
+	prepare_store_call(gc, gc->media->store, name, on_removed);
+	gc->active_store->ops->del(gc->active_store, &gc->store);
+}
+
+static void on_copied(struct object_copy *copy, int status, bool from_source, const struct err *e)
+{
+	struct media_gc *gc = copy->arg;
+	uint8_t *id = gc->ids + gc->i * MEDIA_ID;
+
+	gc->copying = false;
+	/* Without the original, either an earlier pass has stored the copy or the object is lost,
+	 * which `quipuctl media verify` then reports. */
+	if (!status || (status == ERR_NOT_FOUND && from_source)) {
+		delete_bytes(gc);
+		return;
+	}
+	log_event(LOG_WARN, "media_hold_failed", "name=%s reason=%s", copy->name,
+		  log_quote(e->msg));
+	/* The object stays until the next pass, but must not delay the rest of the batch. */
+	memmove(id, id + MEDIA_ID, (--gc->n - gc->i) * MEDIA_ID);
+	gc->full = false;
+	remove_next(gc);
+}
+
+/* Returns true if the current object needs a held copy, and starts to store it. */
+static bool start_held_copy(struct media_gc *gc)
+{
+	struct bytes rest = buf_bytes(&gc->copies);
+	struct media_held_copy held;
+
+	if (!media_held_copy_next(&rest, &held) ||
+	    memcmp(held.original, gc->ids + gc->i * MEDIA_ID, MEDIA_ID))
+		return false;
+	buf_consume(&gc->copies, gc->copies.len - rest.len);
+	gc->copy = (struct object_copy){ .from = gc->media->store,
+					 .to = gc->media->store,
+					 .workers = gc->media->workers,
+					 .size = held.size,
+					 .done = on_copied,
+					 .arg = gc };
+	media_id_format(gc->copy.name, held.original);
+	media_id_format(gc->copy.new_name, held.id);
+	memcpy(gc->copy.digest, held.digest, SHA256_LEN);
+	gc->copying = true;
+	object_copy_start(&gc->copy);
+	return true;
+}
+
+static void remove_next(struct media_gc *gc)
+{
+	if (!gc->n) {
+		skip_to_next_shard(gc);
+	} else if (gc->i == gc->n) {
 		/* Deletion from the origin is queued separately, so that an outage of the
 		 * origin does not delay freeing space here. */
 		struct media_mark_deleted_request req = { .ids = { gc->ids, gc->n * MEDIA_ID },
 							  .everywhere = !gc->media->origin_store };
 
 		call_shard(gc, gc->shard, media_mark_deleted(&req, on_deletion_committed));
-		return;
+	} else if (!start_held_copy(gc)) {
+		delete_bytes(gc);
 	}
-	media_id_format(name, gc->ids + gc->i * MEDIA_ID);
-	prepare_store_call(gc, gc->media->store, name, on_removed);
-	gc->active_store->ops->del(gc->active_store, &gc->store);
 }
 
 static void on_swept(void *arg, const struct media_sweep_response *res)
@@ -146,12 +210,9 @@ static void on_swept(void *arg, const struct media_sweep_response *res)
 				memmove(gc->ids + n++ * MEDIA_ID, gc->ids + i * MEDIA_ID, MEDIA_ID);
 	gc->n = n;
 	gc->i = 0;
-	if (n) {
-		remove_next(gc);
-	} else {
-		gc->shard++;
-		query_expired(gc);
-	}
+	buf_clear(&gc->copies);
+	buf_put(&gc->copies, res->copies.data, res->copies.len);
+	remove_next(gc);
 }
 
 static void on_expired_ids(void *arg, const struct media_get_expired_response *res)
@@ -161,9 +222,9 @@ static void on_expired_ids(void *arg, const struct media_get_expired_response *r
 
 	gc->call_pending = false;
 	gc->n = (unsigned)(res->ids.len / MEDIA_ID);
+	gc->shard_held_bytes = res->held_bytes;
 	if (!gc->n) {
-		gc->shard++;
-		query_expired(gc);
+		skip_to_next_shard(gc);
 		return;
 	}
 	memcpy(gc->ids, res->ids.data, gc->n * MEDIA_ID);
@@ -182,11 +243,13 @@ static void query_expired(struct media_gc *gc)
 		gc->shard++;
 	if (gc->shard < node_shard_count(gc->media->node)) {
 		call_shard(gc, gc->shard, media_get_expired(&req, on_expired_ids));
-	} else if (gc->scan_due) {
-		start_scan(gc);
-	} else {
-		gc->busy = false;
+		return;
 	}
+	metric_set(M_MEDIA_HELD_BYTES, gc->held_bytes);
+	if (gc->scan_due)
+		start_scan(gc);
+	else
+		gc->busy = false;
 }
 
 /* ---- Orphans ----------------------------------------------------------------------------- */
@@ -433,12 +496,15 @@ void media_gc_stop(struct media_gc *gc)
 		service_cancel(node_client(gc->media->node), &gc->call);
 	if (gc->active_store)
 		gc->active_store->ops->cancel(gc->active_store, &gc->store);
+	if (gc->copying)
+		object_copy_cancel(&gc->copy);
 }
 
 void media_gc_free(struct media_gc *gc)
 {
 	buf_release(&gc->staged.names);
 	buf_release(&gc->store.names);
+	buf_release(&gc->copies);
 	buf_release(&gc->names);
 	buf_release(&gc->previous);
 	buf_release(&gc->current);
@@ -465,6 +531,7 @@ void media_gc_tick(struct media_gc *gc, uint64_t now_ms)
 	}
 	gc->busy = true;
 	gc->shard = 0;
+	gc->held_bytes = 0;
 	query_expired(gc);
 }
 

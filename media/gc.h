@@ -2,7 +2,8 @@
  *
  * The expiry pass deletes expired objects and uploads, objects that their owner deleted, and
  * those of erased accounts. It marks them in the log, deletes their bytes and then removes
- * their rows.
+ * their rows. If a hold keeps an object, the pass stores its held copy (metadata/command.h) before
+ * it deletes the bytes.
  *
  * The less frequent orphan scan lists the staging directory, the store and the CDN origin. A
  * file that has no row in two consecutive scans is deleted. This is safe because a row exists

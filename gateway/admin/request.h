@@ -10,6 +10,7 @@
 #include "consensus/node.h"
 #include "gateway/admin/admin.h"
 #include "gateway/routing/router.h"
+#include "media/store/store.h"
 
 #include <jansson.h>
 
@@ -30,6 +31,10 @@ struct admin_actor {
 /* The state that commands keep for the lifetime of a connection. */
 struct admin_session {
 	bool backup_started; /* the command "backup" has been recorded */
+	struct {
+		char name[MEDIA_NAME_SIZE];
+		uint64_t size;
+	} export; /* the held copy that the recorded command "media-export" has selected */
 };
 
 struct admin_req {

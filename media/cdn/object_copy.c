@@ -1,4 +1,4 @@
-/* Copies a media object to the CDN origin. If the source can provide a local file, that file is
+/* Copies a media object (object_copy.h). If the source can provide a local file, that file is
  * passed to the destination's PUT. Otherwise the object is first downloaded into the staging
  * directory, in the same way as a client's upload (media/transfer/upload.h). */
 #include "media/cdn/object_copy.h"
@@ -6,6 +6,11 @@
 
 #include <string.h>
 #include <unistd.h>
+
+static const char *destination_name(const struct object_copy *copy)
+{
+	return copy->to == copy->from ? copy->new_name : copy->name;
+}
 
 static void prepare_call(struct object_copy *copy, struct media_store *s,
 			 void (*done)(struct media_store_call *, int, const struct err *))
@@ -119,8 +124,8 @@ static void start_staging(struct object_copy *copy)
 						    .arg = copy };
 
 	copy->active_store = NULL;
-	copy->staging = upload_new(copy->workers, copy->to, copy->name, copy->size, copy->digest,
-				   &callbacks);
+	copy->staging = upload_new(copy->workers, copy->to, destination_name(copy), copy->size,
+				   copy->digest, &callbacks);
 	upload_open(copy->staging);
 }
 
@@ -148,16 +153,29 @@ static void on_head(struct media_store_call *call, int status, const struct err 
 		return;
 	}
 	prepare_call(copy, copy->to, on_destination_done);
+	memcpy(copy->call.name, destination_name(copy), MEDIA_NAME_SIZE);
 	copy->call.fd = copy->fd;
 	copy->call.len = copy->size;
 	memcpy(copy->call.digest, copy->digest, 32);
 	copy->to->ops->put(copy->to, &copy->call);
 }
 
+static void on_linked(struct media_store_call *call, int status, const struct err *e)
+{
+	finish_copy(call->arg, status, status == ERR_NOT_FOUND, e);
+}
+
 void object_copy_start(struct object_copy *copy)
 {
-	prepare_call(copy, copy->from, on_head);
 	copy->fd = -1;
+	if (copy->to == copy->from && copy->to->ops->link) {
+		prepare_call(copy, copy->to, on_linked);
+		memcpy(copy->call.name, copy->new_name, MEDIA_NAME_SIZE);
+		copy->call.source = copy->name;
+		copy->to->ops->link(copy->to, &copy->call);
+		return;
+	}
+	prepare_call(copy, copy->from, on_head);
 	copy->call.open = true;
 	copy->from->ops->head(copy->from, &copy->call);
 }

@@ -1,5 +1,6 @@
 /* Copies an object from the media store to the origin store from which a CDN serves it, or deletes
- * it there. The consumer that keeps the origin up to date (origin.c) runs one for each job. */
+ * it there. The consumer that keeps the origin up to date (origin.c) runs one for each job.
+ * The garbage collector uses it to store a held copy beside its original. */
 #ifndef QUIPU_MEDIA_CDN_OBJECT_COPY_H
 #define QUIPU_MEDIA_CDN_OBJECT_COPY_H
 
@@ -12,6 +13,7 @@ struct object_copy {
 	/* Provides the staging directory for objects that have no local file. */
 	struct io_workers *workers;
 	char name[MEDIA_NAME_SIZE];
+	char new_name[MEDIA_NAME_SIZE]; /* the name in `to`, if that is the same store as `from` */
 	uint64_t size;
 	uint8_t digest[32];
 	/* Called once, after the starting function has returned. `from_source` attributes an
@@ -28,7 +30,8 @@ struct object_copy {
 	bool downloaded;    /* the download is complete */
 };
 
-/* Starts the copy. The bytes are verified against the digest before they are stored. */
+/* Starts the copy. The bytes are verified against the digest before they are stored, unless the
+ * store only adds a name. */
 void object_copy_start(struct object_copy *copy);
 
 /* Starts deleting the object from `to`. */

@@ -9,6 +9,13 @@
  *   media_drop, media_sweep     -> PENDING_DELETE
  *   media_mark_deleted          -> ORIGIN_DELETE, and then no row
  *
+ * An object whose owner is under a hold goes through the same states, so that clients cannot detect
+ * the hold. When it leaves FINAL, it gets a "held copy": a second object with a secret ID.
+ *
+ *   the original becomes PENDING_DELETE     -> HELD_PENDING
+ *   media_mark_deleted of the original      -> HELD
+ *   media_sweep after the last hold's end   -> PENDING_DELETE
+ *
  * The objects of an account's backup have their own quota, do not expire, and stay out of the CDN.
  *
  * A row lives in its owner's shard. Object IDs are chosen to hash to the same slot (routing hash
@@ -35,6 +42,8 @@ enum media_state {
 	MEDIA_FINAL = 2,
 	MEDIA_PENDING_DELETE = 3,
 	MEDIA_ORIGIN_DELETE = 4, /* deleted from the store, not yet from the origin */
+	MEDIA_HELD_PENDING = 5,	 /* a held copy whose bytes may still be under the original's ID */
+	MEDIA_HELD = 6,
 };
 
 /* The kinds of entry in a shard's queue of work for the CDN origin. */
@@ -55,10 +64,11 @@ struct media_row {
 	uint64_t created_ms;
 	uint64_t expires_ms; /* 0 means immediately */
 	uint8_t digest[SHA256_LEN];
-	uint32_t state;		 /* enum media_state */
-	uint16_t location;	 /* enum media_location */
-	uint16_t backup;	 /* 1 if it is part of the account's backup */
-	uint64_t queue_position; /* in the origin queue, or 0 */
+	uint32_t state;		    /* enum media_state */
+	uint16_t location;	    /* enum media_location */
+	uint16_t backup;	    /* 1 if it is part of the account's backup */
+	uint64_t queue_position;    /* in the origin queue, or 0 */
+	uint8_t original[MEDIA_ID]; /* of a held copy: the ID that clients knew */
 } PACKED;
 
 /* An entry in the response to media_get_origin_queue. */

@@ -12,8 +12,7 @@
 #include "services/auth/auth_fsm.h"
 #include "services/events.h"
 
-#define HOLD_RECHECK_MS 86400000ull /* recheck interval for objects under an audit hold */
-#define TTL_MARGIN_DIVISOR 30	    /* by default, objects outlive messages by 1/30 of the TTL */
+#define TTL_MARGIN_DIVISOR 30 /* by default, objects outlive messages by 1/30 of the TTL */
 
 struct usage_row {
 	uint64_t bytes;	  /* excluding deleted objects */
@@ -141,6 +140,10 @@ static void index_object(struct fsm *m, const uint8_t *id, int sign)
 	int charged = state < MEDIA_PENDING_DELETE ? sign : 0;
 	uint8_t key[8 + MEDIA_ID];
 
+	if (media_is_held_copy(row)) {
+		held_fsm_index(m, id, sign);
+		return;
+	}
 	if (state == MEDIA_ORIGIN_DELETE)
 		return;
 	make_owner_key(key, owner, id);
@@ -218,7 +221,7 @@ OP_HANDLER(media_finish)
 	}
 }
 
-static void mark_for_deletion(struct fsm *m, const uint8_t *id)
+static void mark_for_deletion(struct fsm *m, const uint8_t *id, const uint8_t nonce[16])
 {
 	const struct media_row *row = media_get_row(m, id);
 	uint64_t owner = owner_of(row), size = row->size;
@@ -226,6 +229,8 @@ static void mark_for_deletion(struct fsm *m, const uint8_t *id)
 
 	if (row->state >= MEDIA_PENDING_DELETE)
 		return;
+	if (row->state == MEDIA_FINAL)
+		held_fsm_keep(m, id, nonce);
 	origin_fsm_dequeue(m, id, published ? LOCATION_ORIGIN : LOCATION_STORE);
 	set_state(m, id, MEDIA_PENDING_DELETE);
 	update_expiry(m, id, 0);
@@ -240,7 +245,7 @@ OP_HANDLER(media_drop)
 		return ST_NOT_FOUND;
 	if (row->backup) /* a stolen access token must not suffice */
 		return ST_FORBIDDEN;
-	mark_for_deletion(m, req->id);
+	mark_for_deletion(m, req->id, ctx->nonce);
 	return ST_OK;
 }
 
@@ -252,31 +257,39 @@ OP_HANDLER(media_drop_backup)
 		const struct media_row *row = media_get_row(m, id);
 
 		if (row && owner_of(row) == (req->caller.account | BACKUP_OWNER))
-			mark_for_deletion(m, id);
+			mark_for_deletion(m, id, ctx->nonce);
 	}
 	return ST_OK;
 }
 
+/* Turns a held copy into an ordinary deleted object, unless its owner is still held. */
+static bool sweep_held_copy(struct fsm *m, const uint8_t *id)
+{
+	if (policy_holds(m, media_get_row(m, id)->account))
+		return false;
+	index_object(m, id, -1);
+	set_state(m, id, MEDIA_PENDING_DELETE);
+	index_object(m, id, 1);
+	return true;
+}
+
 /* Returns true if the object's bytes may be deleted. The object is then marked, so that a
  * delayed media_finish cannot make it available again. */
-static bool sweep_object(struct fsm *m, const uint8_t *id)
+static bool sweep_object(struct fsm *m, const uint8_t *id, const uint8_t nonce[16])
 {
 	const struct media_row *row = media_get_row(m, id);
-	uint64_t due, account;
+	uint64_t due;
 	uint32_t flags;
 
 	if (!row || !media_is_local(m, id) || row->state == MEDIA_ORIGIN_DELETE)
 		return false;
+	if (media_is_held_copy(row))
+		return sweep_held_copy(m, id);
 	due = row->expires_ms;
-	account = row->account;
-	flags = account_flags(m, account);
+	flags = account_flags(m, row->account);
 	if (due > m->expiry_ms && !(flags & ACCOUNT_ERASED))
 		return false;
-	if (policy_holds(m, account)) {
-		update_expiry(m, id, m->time_ms + HOLD_RECHECK_MS);
-		return false;
-	}
-	mark_for_deletion(m, id);
+	mark_for_deletion(m, id, nonce);
 	return true;
 }
 
@@ -297,12 +310,16 @@ static void apply_deleted(struct fsm *m, const uint8_t *id, bool everywhere)
 {
 	const struct media_row *row = media_get_row(m, id);
 	uint32_t state = row ? row->state : MEDIA_NONE;
+	struct media_held_copy copy;
 
-	if (state < MEDIA_PENDING_DELETE || !media_is_local(m, id))
+	if ((state != MEDIA_PENDING_DELETE && state != MEDIA_ORIGIN_DELETE) ||
+	    !media_is_local(m, id))
 		return;
 	everywhere |= row->location == LOCATION_STORE && state == MEDIA_PENDING_DELETE;
 	if (state == MEDIA_PENDING_DELETE)
 		unindex_object(m, id);
+	if (held_fsm_find_pending(m, id, &copy))
+		set_state(m, copy.id, MEDIA_HELD);
 	if (everywhere) {
 		origin_fsm_dequeue(m, id, LOCATION_STORE);
 		row_del(m->store, T_MEDIA, id, MEDIA_ID);
@@ -322,11 +339,21 @@ bool media_any_frozen(struct fsm *m, struct bytes ids)
 
 OP_HANDLER(media_sweep)
 {
+	size_t n = req->ids.len / MEDIA_ID;
+
 	if (media_any_frozen(m, req->ids))
 		return ST_MOVED;
-	for (size_t at = 0; at < req->ids.len; at += MEDIA_ID)
-		buf_u8(&ctx->scratch, sweep_object(m, req->ids.data + at));
-	res->deletable = buf_bytes(&ctx->scratch);
+	buf_extend(&ctx->scratch, n);
+	for (size_t i = 0; i < n; i++) {
+		const uint8_t *id = req->ids.data + i * MEDIA_ID;
+		struct media_held_copy copy;
+
+		ctx->scratch.data[i] = sweep_object(m, id, ctx->nonce);
+		if (ctx->scratch.data[i] && held_fsm_find_pending(m, id, &copy))
+			media_held_copy_put(&ctx->scratch, &copy);
+	}
+	res->deletable = bytes_of(ctx->scratch.data, n);
+	res->copies = bytes_of(ctx->scratch.data + n, ctx->scratch.len - n);
 	return ST_OK;
 }
 
@@ -359,7 +386,6 @@ struct listing {
 	struct buf *out;
 	const uint8_t *after;	/* the exclusive start key */
 	uint64_t now_ms, owner; /* the walk stops after this expiry time, or this owner */
-	struct bytes held;	/* the held accounts, whose erasure markers wait */
 	uint64_t erased;	/* the owner of an erasure marker, if one was found */
 	unsigned n;
 };
@@ -385,8 +411,6 @@ static bool on_expiry_row(void *arg, const void *key, unsigned klen, const void 
 		return false;
 	if (!fsm_key_readable(l->fsm, get_u64(val)))
 		return true;
-	if (klen == 16 && held_keys_contain(l->held, get_u64(val)))
-		return true;
 	if (klen == 16) {
 		l->erased = get_be64((const uint8_t *)key + 8);
 		return false;
@@ -410,21 +434,22 @@ static bool on_owner_row(void *arg, const void *key, unsigned klen, const void *
 OP_HANDLER(media_get_expired)
 {
 	struct listing l = { .fsm = m, .out = &ctx->scratch, .now_ms = req->now_ms };
-	struct buf held = BUF_INIT;
+	struct held_totals held = held_fsm_totals(m, 0);
 	uint64_t from;
 	int rv;
 
-	if (!get_usage_row(m, 0)) /* the shard has no objects */
+	res->held_bytes = held.bytes;
+	if (!get_usage_row(m, 0) && !held.objects) /* the shard has no objects */
 		return ST_OK;
-	l.held = policy_copy_held_keys(m, &held);
 	rv = row_walk(m->store, T_MEDIA_BY_EXPIRY, on_expiry_row, &l, ctx->err);
-	buf_release(&held);
 	if (!rv && l.erased && l.n < MEDIA_IDS_MAX) {
 		l.owner = l.erased;
 		from = __builtin_bswap64(l.owner);
 		rv = row_walk_from(m->store, T_MEDIA_BY_OWNER, &from, 8, on_owner_row, &l,
 				   ctx->err);
 	}
+	if (!rv && held.objects)
+		rv = held_fsm_list_released(m, l.out, ctx->err);
 	res->ids = buf_bytes(l.out);
 	return rv;
 }
@@ -478,8 +503,11 @@ OP_HANDLER(media_get_states)
 
 OP_HANDLER(media_get_usage)
 {
+	struct held_totals held = held_fsm_totals(m, req->account);
 	const struct usage_row *row = get_usage_row(m, req->account);
 
+	res->held_bytes = held.bytes;
+	res->held_objects = held.objects;
 	if (row) {
 		res->bytes = row->bytes;
 		res->objects = row->objects;

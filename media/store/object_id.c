@@ -47,6 +47,16 @@ void media_id_derive(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
 	move_to_slot(id, account);
 }
 
+void media_id_conceal(uint8_t id[MEDIA_ID], const uint8_t secret[16])
+{
+	const struct hash_part parts[] = { { secret, 16 }, { id, MEDIA_ID } };
+	uint8_t hash[SHA256_LEN];
+
+	sha256_parts(parts, 2, hash);
+	memcpy(id + 8, hash, MEDIA_ID - 8);
+	id[MEDIA_ID - 1] &= 0xfe;
+}
+
 void media_id_set_public(uint8_t id[MEDIA_ID])
 {
 	id[MEDIA_ID - 1] |= 1;

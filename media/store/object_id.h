@@ -21,6 +21,10 @@ void media_id_generate(uint8_t id[MEDIA_ID], uint64_t account, struct rand *r);
 void media_id_derive(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
 		     const uint8_t digest[SHA256_LEN]);
 
+/* Replaces the part of an ID that does not select its slot with 63 bits that are unpredictable
+ * without `secret`. The result is not that of a public image. */
+void media_id_conceal(uint8_t id[MEDIA_ID], const uint8_t secret[16]);
+
 /* Marks an ID as that of a public image that a gateway has sanitized. Only such objects are
  * served for inline display. */
 void media_id_set_public(uint8_t id[MEDIA_ID]);

@@ -26,6 +26,7 @@ struct media_store_call {
 	 * success. PUT is idempotent. */
 	int fd;
 	const char *file;
+	const char *source; /* LINK: the name of the existing object */
 	/* HEAD: also return a descriptor in `fd`, with the object at offset 0, or -1 if the
 	 * store has no local file. The caller closes it. */
 	bool open;
@@ -56,6 +57,8 @@ struct media_store_ops {
 	void (*get)(struct media_store *s, struct media_store_call *c);
 	void (*head)(struct media_store *s, struct media_store_call *c);
 	void (*del)(struct media_store *s, struct media_store_call *c); /* idempotent */
+	/* Optional: durably gives an object a second name, without copying it. Idempotent. */
+	void (*link)(struct media_store *s, struct media_store_call *c);
 	void (*list)(struct media_store *s, struct media_store_call *c);
 	void (*resume)(struct media_store *s, struct media_store_call *c);
 	void (*cancel)(struct media_store *s, struct media_store_call *c);

@@ -30,7 +30,7 @@ struct store_fs {
 };
 
 /* UNDO deletes the temporary copy of a cancelled PUT. */
-enum job_op { PUT, UNDO, GET, HEAD, DEL, LIST };
+enum job_op { PUT, UNDO, GET, HEAD, DEL, LINK, LIST };
 
 struct job {
 	struct disk_work work;
@@ -277,6 +277,18 @@ static int delete_object(struct job *job)
 	return 0;
 }
 
+static int add_name(struct job *job)
+{
+	int objects = job->fs->workers->objects;
+	char from[3 + MEDIA_NAME_SIZE], to[3 + MEDIA_NAME_SIZE];
+
+	snprintf(from, sizeof from, "%.2s/%s", job->file, job->file);
+	snprintf(to, sizeof to, "%.2s/%s", job->name, job->name);
+	if (linkat(objects, from, objects, to, 0) && errno != EEXIST)
+		return err_errno(&job->err, errno, "cannot link object %s", job->file);
+	return sync_object_dir(job);
+}
+
 static int compare_names(const void *a, const void *b)
 {
 	return memcmp(a, b, MEDIA_NAME_SIZE);
@@ -373,6 +385,9 @@ static void execute_job(struct disk_work *w)
 		break;
 	case DEL:
 		job->status = delete_object(job);
+		break;
+	case LINK:
+		job->status = add_name(job);
 		break;
 	case LIST:
 		job->status = list_objects(job);
@@ -514,6 +529,14 @@ static void fs_del(struct media_store *s, struct media_store_call *c)
 	submit_job(job_new(s, c, DEL));
 }
 
+static void fs_link(struct media_store *s, struct media_store_call *c)
+{
+	struct job *job = job_new(s, c, LINK);
+
+	memcpy(job->file, c->source, MEDIA_NAME_SIZE);
+	submit_job(job);
+}
+
 static void fs_list(struct media_store *s, struct media_store_call *c)
 {
 	submit_job(job_new(s, c, LIST));
@@ -563,6 +586,7 @@ static const struct media_store_ops fs_ops = {
 	.get = fs_get,
 	.head = fs_head,
 	.del = fs_del,
+	.link = fs_link,
 	.list = fs_list,
 	.resume = fs_resume,
 	.cancel = fs_cancel,

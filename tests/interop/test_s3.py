@@ -11,6 +11,7 @@ import requests
 from bucket import Bucket
 from support.api.http_client import call_raw
 from support.api.tus import Upload
+from support.programs import run_program
 from support.server import Cluster, Node
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
@@ -74,6 +75,23 @@ def test_objects_of_any_size_round_trip(store):
     assert store.node.admin("media-verify", bytes=True)["checked"] == 5
     assert u.call("DELETE").status == 204
     until(lambda: name_of(u) not in store.names() and not store.parts(), "the object is deleted")
+
+
+def test_held_object_is_copied_to_a_secret_name(store, tmp_path):
+    account, (device,) = store.node.account()
+    store.token = store.node.token(account, device)
+    store.node.admin("account-hold", account=account, on=True)
+    u = store.upload(PART + 12345)
+    assert u.patch().status == u.call("DELETE").status == 204
+    until(lambda: u.call("HEAD").status == 404, "the deletion")
+    copy, = store.names()
+    assert copy != name_of(u) and u.get().status == 404
+    run_program("quipuctl", "--data", store.node.data, "media", "export", account, name_of(u),
+                tmp_path / "export")
+    assert (tmp_path / "export").read_bytes() == u.data
+    assert not list((store.node.data / "media/staging").iterdir())
+    store.node.admin("account-hold", account=account, on=False)
+    until(lambda: not store.names(), "the deletion of the copy")
 
 
 def test_upload_fails_with_wrong_secret_and_recovers_after_reload(store):

@@ -7,6 +7,9 @@
  * file states and usage must match the uploader's, and both stores must hold exactly the files
  * that were finished and not dropped.
  *
+ * The first uploader is under a hold for a part of the run. The store must keep each finished file
+ * that it drops meanwhile, and the hold is released only when all of them have lost their names.
+ *
  * An attempt with an unknown outcome can be applied late (decision 78). If it creates an upload
  * that was rejected or dropped meanwhile, that upload is abandoned and still counts. */
 #include "base/alloc.h"
@@ -14,11 +17,13 @@
 #include "base/bytes.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
+#include "consensus/fsm/policy.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
 #include "media/cdn/origin.h"
 #include "media/metadata/command.h"
 #include "media/service.h"
+#include "services/account/account.h"
 #include "services/service.h"
 #include "tests/lib/fsm_driver.h"
 #include "tests/lib/media_store_sim.h"
@@ -50,6 +55,7 @@ struct uploader {
 	struct file *current; /* target of the current operation, or NULL if idle */
 	enum { OP_CREATE, OP_FINISH, OP_DROP, OP_SWEEP, OP_REQUEUE } op;
 	bool in_flight;
+	bool must_keep;	      /* the operation drops a finished file while the hold is in force */
 	struct buf uncertain; /* a struct file for each creation that had an unknown outcome */
 	unsigned node, generation;
 };
@@ -60,6 +66,10 @@ struct media_workload {
 	struct conf conf; /* configuration of the media services */
 	struct media_service *services[SIM_NODES_MAX + 1];
 	struct store_sim store, origin;
+	/* The hold on the first uploader. It is in force from when every shard has it. */
+	enum hold_phase hold;
+	uint64_t place_us, release_us;
+	struct buf kept; /* the IDs of the files that the hold must keep */
 };
 
 static const uint8_t digest[SHA256_LEN];
@@ -152,7 +162,14 @@ static void begin_op(struct media_workload *all, struct uploader *u)
 		u->op = rand_below(&all->rand, 4) ? OP_SWEEP :
 			rand_below(&all->rand, 8) ? OP_DROP :
 						    OP_REQUEUE;
+		if (u == all->uploaders && all->hold == HOLD_IN_FORCE && rand_below(&all->rand, 2))
+			u->op = OP_DROP;
+		u->must_keep = u == all->uploaders && u->op == OP_DROP &&
+			       all->hold == HOLD_IN_FORCE;
 		break;
+	case MEDIA_HELD_PENDING:
+	case MEDIA_HELD:
+		WRONG("an uploader does not know held copies");
 	case MEDIA_PENDING_DELETE: /* garbage collection deletes the object; reuse the slot */
 	case MEDIA_ORIGIN_DELETE:
 		f->state = MEDIA_NONE;
@@ -229,6 +246,11 @@ static void on_response(struct router_call *call, int status, const struct fsm_r
 	} else if (!bytes_equal(media_sweep_decode(0, res).deletable, bytes_of("", 1))) {
 		run_fail(u->run, "a sweep reports a finished file as an orphan");
 	}
+	if (u->must_keep) {
+		buf_put(&u->run->media->kept, f->id, MEDIA_ID);
+		u->run->coverage.seen[COVER_HELD_FILE]++;
+	}
+	u->must_keep = false;
 	u->run->check.workload_responses++;
 	u->current = NULL;
 }
@@ -352,6 +374,84 @@ static void toggle_origin_outage(struct run *r)
 		o->down = !o->down;
 }
 
+/* ---- the hold -------------------------------------------------------------------------- */
+
+static void on_hold_changed(struct router_call *call, int status, const struct fsm_result *res)
+{
+	struct media_workload *all = call->arg;
+
+	if (!status && all->hold == HOLD_PLACING && !res->status)
+		all->hold = HOLD_PLACED;
+	else if (!status && all->hold == HOLD_RELEASING && res->status == ST_NOT_FOUND)
+		all->hold = HOLD_NONE;
+	router_free(call->router, call);
+}
+
+static void change_hold(struct media_workload *all, struct sim_node *sn)
+{
+	struct router_call *call = router_alloc(&sn->route);
+	struct buf hold = BUF_INIT;
+
+	if (!call)
+		return;
+	hold_put(&hold, &(struct hold){ all->uploaders->account, "files",
+					.released = all->hold == HOLD_RELEASING });
+	call->cb = on_hold_changed;
+	call->arg = all;
+	call->shard = 0;
+	if (router_start(&sn->route, call,
+			 account_hold(&(struct account_hold_request){ buf_bytes(&hold) }, NULL)))
+		router_free(&sn->route, call);
+	buf_release(&hold);
+	sim_cluster_poll(sn->cluster, sn->id);
+}
+
+/* Fails the run if a held file is lost. Returns true if none is available under its own name. A
+ * held copy shares the first half of that name. */
+static bool check_kept_files(struct run *r)
+{
+	const struct media_workload *all = r->media;
+	char name[MEDIA_NAME_SIZE];
+	bool concealed = true;
+
+	for (size_t at = 0; at < all->kept.len; at += MEDIA_ID) {
+		size_t i = 0;
+
+		media_id_format(name, all->kept.data + at);
+		while (i < all->store.n && memcmp(all->store.all[i].name, name, MEDIA_ID))
+			i++;
+		if (i == all->store.n)
+			run_fail(r, "file %s was deleted in spite of a hold", name);
+		if (store_sim_find(&all->store, name) || store_sim_find(&all->origin, name))
+			concealed = false;
+	}
+	return concealed;
+}
+
+static void advance_hold(struct run *r)
+{
+	struct media_workload *all = r->media;
+	struct sim_node *sn = &r->cluster.nodes[1 + rand_below(&all->rand, r->cluster.cfg.nodes)];
+	uint64_t now_us = r->cluster.sim.now_us;
+	struct fsm *m;
+
+	if (all->hold == HOLD_IN_FORCE && check_kept_files(r) && now_us >= all->release_us &&
+	    !all->uploaders->must_keep)
+		all->hold = HOLD_RELEASING;
+	if (now_us < all->place_us || !sn->node || sn->stopping || rand_below(&all->rand, 4))
+		return;
+	m = node_local_fsm(sn->node, 0);
+	if (m && policy_holds(m, all->uploaders->account) &&
+	    policy_status(m).distributed == policy_status(m).version) {
+		if (all->hold == HOLD_PLACED)
+			all->hold = HOLD_IN_FORCE;
+		else if (all->hold == HOLD_NONE) /* a delayed retry has placed it again */
+			all->hold = HOLD_RELEASING;
+	}
+	if (all->hold == HOLD_PLACING || all->hold == HOLD_RELEASING)
+		change_hold(all, sn);
+}
+
 /* ---- ticks ----------------------------------------------------------------------------- */
 
 static void on_tick(void *arg)
@@ -364,6 +464,7 @@ static void on_tick(void *arg)
 		return;
 	if (!r->quiet)
 		toggle_origin_outage(r);
+	advance_hold(r);
 	for (i = 0; i < UPLOADERS; i++) {
 		struct uploader *u = &all->uploaders[i];
 		struct sim_node *sn = &r->cluster.nodes[u->node];
@@ -401,6 +502,10 @@ void media_workload_start(struct run *r)
 	r->media->origin.delay_max_us = 1 + rand_below(&r->media->rand, 2000000);
 	r->media->origin.fail_permille = r->media->origin.lost_permille = 100;
 	r->media->origin.failing_sixteenths = 1;
+	r->media->store.fail_permille = r->media->store.lost_permille = 50;
+	r->media->hold = HOLD_PLACING;
+	r->media->place_us = r->cluster.sim.now_us + rand_below(&r->media->rand, r->p.chaos_us / 4);
+	r->media->release_us = r->media->place_us + rand_below(&r->media->rand, r->p.chaos_us);
 	for (i = 1; i <= r->cluster.cfg.nodes; i++) {
 		if (r->cluster.nodes[i].node)
 			media_workload_node_started(r, i);
@@ -423,6 +528,7 @@ void media_workload_heal(struct run *r)
 	if (!o)
 		return;
 	o->fail_permille = o->lost_permille = o->failing_sixteenths = 0;
+	r->media->store.fail_permille = r->media->store.lost_permille = 0;
 	o->down = false;
 	o->delay_max_us = 20000;
 }
@@ -478,8 +584,8 @@ bool media_workload_converged(const struct run *r)
 			return false;
 		n++;
 	}
-	return media_workload_idle(r) && all->store.n == n && all->origin.n == n &&
-	       !deletion_pending(r);
+	return media_workload_idle(r) && all->hold == HOLD_NONE && all->store.n == n &&
+	       all->origin.n == n && !deletion_pending(r);
 }
 
 static void check_uploader(struct uploader *u, struct fsm *m)
@@ -549,6 +655,7 @@ void media_workload_release(struct run *r)
 		return;
 	for (unsigned i = 0; i < UPLOADERS; i++)
 		buf_release(&r->media->uploaders[i].uncertain);
+	buf_release(&r->media->kept);
 	store_sim_release(&r->media->store);
 	store_sim_release(&r->media->origin);
 	free(r->media);

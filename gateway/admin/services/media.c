@@ -1,6 +1,9 @@
-/* Admin commands for media storage: usage, garbage collection and integrity checks. See
- * docs/internals/media.md. */
+/* Admin commands for media storage: usage, garbage collection, integrity checks and held copies.
+ * See docs/internals/media.md. */
 #include "base/alloc.h"
+#include "base/codec/base64.h"
+#include "base/codec/hex.h"
+#include "base/minmax.h"
 #include "gateway/admin/commands.h"
 #include "gateway/gateway.h"
 #include "media/cdn/origin.h"
@@ -10,6 +13,10 @@
 #include "media/service.h"
 
 #include <stdlib.h>
+#include <string.h>
+
+#define EXPORT_PART_MAX (1u << 20) /* bytes per response */
+#define EXPORT_BACKLOG_MAX 4	   /* unsent responses per connection */
 
 static json_t *gc_json(const struct media_service *media)
 {
@@ -75,6 +82,8 @@ static void on_check_done(struct media_check *c)
 	admin_set_uint(o, "failed", c->failed);
 	admin_set_uint(o, "objects", c->objects);
 	admin_set_uint(o, "bytes", c->bytes);
+	admin_set_uint(o, "held_objects", c->held_objects);
+	admin_set_uint(o, "held_bytes", c->held_bytes);
 	if (c->depth == CHECK_COUNT) {
 		admin_set_string(o, "level", disk_pressure_name(media->disk_pressure));
 		admin_set_uint(o, "free_bytes", media->disk_status.free_bytes);
@@ -154,4 +163,165 @@ void admin_media_gc(struct admin_req *r)
 		return;
 	media_gc_trigger(r->env->media->gc, true);
 	admin_ok(r, json_pack("{s:o}", "gc", gc_json(r->env->media)));
+}
+
+/* ---- Held copies ------------------------------------------------------------------------- */
+
+static bool require_object(struct admin_req *r, const char *field, uint8_t id[MEDIA_ID])
+{
+	const char *name = json_string_value(json_object_get(r->in, field));
+
+	if (name && strlen(name) == 2 * MEDIA_ID && media_id_parse(id, name))
+		return true;
+	admin_fail(r, "bad-request", "\"%s\" must be an object ID of 32 hex digits", field);
+	return false;
+}
+
+static json_t *object_id_json(const uint8_t id[MEDIA_ID])
+{
+	char name[MEDIA_NAME_SIZE];
+
+	media_id_format(name, id);
+	return json_string(name);
+}
+
+/* Omits the copy's own ID, with which any client could download it. */
+static json_t *held_copy_json(const struct media_held_copy *copy)
+{
+	json_t *o = json_pack("{s:o}", "object", object_id_json(copy->original));
+	char digest[2 * SHA256_LEN + 1];
+
+	hex_encode(digest, copy->digest, SHA256_LEN);
+	admin_set_uint(o, "size", copy->size);
+	admin_set_string(o, "sha256", digest);
+	admin_set_uint(o, "created_ms", copy->created_ms);
+	admin_set_bool(o, "backup", copy->backup);
+	return o;
+}
+
+static void on_held_page(void *arg, const struct media_list_held_response *page)
+{
+	struct admin_req *r = arg;
+	struct media_held_copy copy;
+	json_t *list;
+
+	if (admin_failed(r, page->status))
+		return;
+	list = json_array();
+	for (struct bytes rest = page->copies; media_held_copy_next(&rest, &copy);)
+		json_array_append_new(list, held_copy_json(&copy));
+	admin_ok(r, json_pack("{s:o,s:o*}", "objects", list, "next",
+			      media_routing_key(page->next) ? object_id_json(page->next) : NULL));
+}
+
+void admin_media_held(struct admin_req *r)
+{
+	struct media_list_held_request req = { 0 };
+
+	if (!require_media(r) || !admin_require_account(r) ||
+	    (json_object_get(r->in, "first") && !require_object(r, "first", req.first)))
+		return;
+	req.account = r->account;
+	admin_call(r, ROUTER_BY_KEY, media_list_held(&req, on_held_page));
+}
+
+static void on_copy_found(void *arg, const struct media_list_held_response *page)
+{
+	struct admin_req *r = arg;
+	struct bytes copies = page->copies;
+	struct media_held_copy copy;
+
+	if (admin_failed(r, page->status))
+		return;
+	if (!media_held_copy_next(&copies, &copy) || memcmp(copy.original, r->state, MEDIA_ID)) {
+		admin_fail(r, "not-found", "no hold keeps a deleted object %s of this account",
+			   json_string_value(json_object_get(r->in, "object")));
+	} else if (!copy.stored) {
+		admin_fail_retryable(r, "busy", 1000, "the object has not been copied yet");
+	} else {
+		media_id_format(r->session->export.name, copy.id);
+		r->session->export.size = copy.size;
+		admin_ok(r, held_copy_json(&copy));
+	}
+}
+
+void admin_media_export(struct admin_req *r)
+{
+	struct media_list_held_request req;
+
+	if (!require_media(r) || !admin_require_account(r) ||
+	    !require_object(r, "object", req.first))
+		return;
+	req.account = r->account;
+	memcpy(admin_state(r, MEDIA_ID), req.first, MEDIA_ID);
+	admin_call(r, ROUTER_BY_KEY, media_list_held(&req, on_copy_found));
+}
+
+struct export_read {
+	struct media_store_call call;
+	bool in_flight;
+	struct buf data;
+};
+
+static void release_export_read(struct admin_req *r)
+{
+	struct media_store *store = r->env->media->store;
+	struct export_read *job = r->state;
+
+	if (job->in_flight)
+		store->ops->cancel(store, &job->call);
+	buf_release(&job->data);
+	free(job);
+}
+
+static bool on_export_part(struct media_store_call *call, const void *p, size_t n)
+{
+	struct export_read *job = ((struct admin_req *)call->arg)->state;
+
+	buf_put(&job->data, p, n);
+	return true;
+}
+
+static void on_export_read(struct media_store_call *call, int status, const struct err *e)
+{
+	struct admin_req *r = call->arg;
+	struct export_read *job = r->state;
+	struct buf text = BUF_INIT;
+
+	job->in_flight = false;
+	if (status) {
+		admin_fail(r, "unavailable", "cannot read the held copy: %s", e->msg);
+		return;
+	}
+	base64_put(&text, job->data.data, job->data.len);
+	admin_ok(r, json_pack("{s:s%}", "data", text.data, text.len));
+	buf_release(&text);
+}
+
+void admin_media_export_read(struct admin_req *r)
+{
+	uint64_t size = r->session->export.size, offset;
+	struct export_read *job;
+
+	if (!size) {
+		admin_fail(r, "bad-request",
+			   "\"media-export\" has selected no data on this connection");
+		return;
+	}
+	if (!admin_require_uint(r, "offset", 0, size - 1, &offset))
+		return;
+	if (admin_backlog(r) > EXPORT_BACKLOG_MAX) {
+		admin_fail(r, "busy", "too many reads are pending");
+		return;
+	}
+	job = r->state = xcalloc(1, sizeof *job);
+	r->cleanup = release_export_read;
+	job->in_flight = true;
+	job->call = (struct media_store_call){ .from = offset,
+					       .len = min_u64(size - offset, EXPORT_PART_MAX),
+					       .part = on_export_part,
+					       .done = on_export_read,
+					       .arg = r };
+	memcpy(job->call.name, r->session->export.name, MEDIA_NAME_SIZE);
+	r->env->media->store->ops->get(r->env->media->store, &job->call);
 }

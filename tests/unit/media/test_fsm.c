@@ -94,6 +94,7 @@ static void assert_tables_empty(void)
 	assert_int_equal(n_rows(T_MEDIA_BY_OWNER), 0);
 	assert_int_equal(n_rows(T_MEDIA_BY_EXPIRY), 0);
 	assert_int_equal(n_rows(T_MEDIA_USAGE), 0);
+	assert_int_equal(n_rows(T_MEDIA_HELD), 0);
 	assert_true(n_rows(T_ORIGIN_QUEUE) <= 1); /* the queue's position counter may remain */
 	assert_int_equal(n_rows(T_ORIGIN_FAILED_UPLOAD), 0);
 }
@@ -220,44 +221,137 @@ static void set_held(uint64_t account)
 	assert_int_equal(apply_one(SYSTEM_CMD(POLICY, .policy = policy)).status, ST_OK);
 }
 
-static void test_hold_postpones_deletion(void **state)
+/* Sweeps a deleted object, and returns the held copy that it needs. */
+static struct media_held_copy sweep_held(const uint8_t id[16])
+{
+	struct media_sweep_response r = RUN(media_sweep, { id, MEDIA_ID });
+	struct media_held_copy copy;
+
+	assert_true(r.deletable.data[0]);
+	assert_true(media_held_copy_next(&r.copies, &copy) && !r.copies.len);
+	assert_memory_equal(copy.original, id, MEDIA_ID);
+	return copy;
+}
+
+static void create_under_hold(uint8_t id[16], uint64_t size)
+{
+	set_held(BOB);
+	media_id_generate(id, BOB, &rng);
+	assert_int_equal(create_upload(BOB, id, size).status, ST_OK);
+	assert_int_equal(finish(BOB, id).status, ST_OK);
+}
+
+static void test_hold_keeps_a_copy_of_a_deleted_object_until_its_release(void **state)
+{
+	struct media_held_copy copy, again;
+	uint8_t id[16];
+
+	(void)state;
+	create_under_hold(id, 10);
+	drop(BOB, id);
+	copy = sweep_held(id);
+	assert_memory_not_equal(copy.id, id, MEDIA_ID);
+	assert_true(media_id_matches_slot(copy.id, BOB));
+	assert_int_equal(state_of(copy.id), MEDIA_HELD_PENDING);
+	restart(true);
+	again = sweep_held(id);
+	assert_memory_equal(again.id, copy.id, MEDIA_ID);
+	mark_deleted(id, 1);
+	assert_int_equal(query_row(BOB, id).status, ST_NOT_FOUND);
+	assert_usage(BOB, 0, 0, 0);
+	assert_int_equal(RUN(media_get_usage, BOB).held_bytes, 10);
+
+	fx->time_ms += 1000 * DAY_MS;
+	assert_int_equal(count_expired(), 0);
+	assert_false(sweep(copy.id));
+	drop(BOB, copy.id);
+	mark_deleted(copy.id, 1);
+	assert_int_equal(state_of(copy.id), MEDIA_HELD);
+	set_held(0);
+	assert_int_equal(count_expired(), 1);
+	assert_true(sweep(copy.id));
+	set_held(BOB); /* too late, because the bytes may be gone */
+	assert_int_equal(count_expired(), 1);
+	mark_deleted(copy.id, 1);
+	assert_tables_empty();
+}
+
+static void test_hold_keeps_the_finished_objects_of_an_erased_account(void **state)
+{
+	uint8_t ids[2 * 16];
+
+	(void)state;
+	create_under_hold(ids, 10);
+	media_id_generate(ids + 16, BOB, &rng);
+	create_upload(BOB, ids + 16, 20);
+	assert_int_equal(RUN(account_erase, .account = BOB).status, ST_OK);
+	assert_int_equal(count_expired(), 2);
+	sweep_held(ids);
+	assert_true(sweep(ids + 16));
+	mark_deleted(ids, 2);
+	assert_int_equal(count_expired(), 0);
+	assert_int_equal(RUN(media_get_expired, fx->time_ms).held_bytes, 10);
+}
+
+static void test_release_before_the_copy_is_stored_cancels_it(void **state)
+{
+	struct media_held_copy copy;
+	uint8_t id[16];
+
+	(void)state;
+	create_under_hold(id, 10);
+	drop(BOB, id);
+	copy = sweep_held(id);
+	set_held(0);
+	assert_int_equal(count_expired(), 2);
+	assert_true(sweep(copy.id));
+	assert_int_equal(RUN(media_sweep, { id, MEDIA_ID }).copies.len, 0);
+	mark_deleted(id, 1);
+	mark_deleted(copy.id, 1);
+	assert_tables_empty();
+}
+
+static void test_repeated_upload_of_an_object_is_kept_once(void **state)
 {
 	uint8_t id[16];
 
 	(void)state;
-	media_id_generate(id, BOB, &rng);
-	create_upload(BOB, id, 10);
-	set_held(BOB);
+	create_under_hold(id, 10);
 	drop(BOB, id);
-	assert_int_equal(count_expired(), 1);
-	assert_false(sweep(id));
-	assert_int_equal(count_expired(), 0); /* postponed by one day */
-	set_held(0);
-	fx->time_ms += DAY_MS;
-	assert_int_equal(count_expired(), 1);
-	assert_true(sweep(id));
+	mark_deleted(id, 1);
+	assert_false(create_upload(BOB, id, 10).dup);
+	finish(BOB, id);
+	drop(BOB, id);
+	assert_int_equal(RUN(media_sweep, { id, MEDIA_ID }).copies.len, 0);
+	assert_int_equal(RUN(media_get_usage, BOB).held_objects, 1);
 }
 
-static void test_hold_defers_the_erasure_of_objects_but_not_those_of_others(void **state)
+static void test_held_copies_are_listed_in_pages(void **state)
 {
-	uint8_t held[16], other[16];
+	struct media_list_held_request req = { .account = BOB };
+	struct media_held_copy copy;
+	unsigned listed = 0;
+	uint8_t id[16];
 
 	(void)state;
-	media_id_generate(held, ALICE, &rng);
-	media_id_generate(other, BOB, &rng);
-	create_upload(ALICE, held, 10);
-	create_upload(BOB, other, 10);
-	set_held(ALICE);
-	assert_int_equal(RUN(account_erase, .account = ALICE).status, ST_OK);
-	assert_int_equal(count_expired(), 0);
-	assert_int_equal(RUN(account_erase, .account = BOB).status, ST_OK);
-	assert_int_equal(count_expired(), 1);
-	assert_true(sweep(other));
-	assert_int_equal(mark_deleted(other, 1).status, ST_OK);
-	assert_false(sweep(held));
-	set_held(0);
-	assert_int_equal(count_expired(), 1);
-	assert_true(sweep(held));
+	set_held(BOB);
+	for (unsigned i = 0; i < MEDIA_IDS_MAX + 10; i++) {
+		media_id_generate(id, BOB, &rng);
+		queue_cmd(OP_CMD(media_create, { BOB, 1, 1 }, { BYTES_16(id) }, 1, 60, 1000, 3,
+				 { BYTES_32(digest) }, .backup = false));
+		queue_cmd(OP_CMD(media_finish, BOB, { BYTES_16(id) }, 0));
+		queue_cmd(OP_CMD(media_drop, { BOB, 1, 1 }, { BYTES_16(id) }));
+		apply_batch();
+	}
+	do {
+		struct media_list_held_response page = RUN_REQUEST(media_list_held, &req);
+
+		while (media_held_copy_next(&page.copies, &copy))
+			listed++;
+		memcpy(req.first, page.next, MEDIA_ID);
+	} while (media_routing_key(req.first));
+	assert_int_equal(listed, MEDIA_IDS_MAX + 10);
+	assert_int_equal(RUN(media_list_held, .account = ALICE).copies.len, 0);
 }
 
 static void test_account_erasure_expires_its_objects(void **state)
@@ -525,8 +619,11 @@ int main(void)
 		T(stuck_origin_upload_can_be_requeued),
 		T(byte_and_object_quotas_are_enforced),
 		T(unfinished_upload_expires),
-		T(hold_postpones_deletion),
-		T(hold_defers_the_erasure_of_objects_but_not_those_of_others),
+		T(hold_keeps_a_copy_of_a_deleted_object_until_its_release),
+		T(hold_keeps_the_finished_objects_of_an_erased_account),
+		T(release_before_the_copy_is_stored_cancels_it),
+		T(repeated_upload_of_an_object_is_kept_once),
+		T(held_copies_are_listed_in_pages),
 		T(account_erasure_expires_its_objects),
 		T(listing_pages_in_id_order),
 		T(malformed_commands_are_rejected),

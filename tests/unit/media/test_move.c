@@ -99,7 +99,7 @@ static void assert_no_media_rows(uint32_t shard)
 	struct origin_counts counts;
 	struct err e;
 
-	for (unsigned table = T_MEDIA; table <= T_ORIGIN_FAILED_UPLOAD; table++)
+	for (unsigned table = T_MEDIA_HELD; table <= T_ORIGIN_FAILED_UPLOAD; table++)
 		assert_int_equal(row_walk(fsm_of(shard)->store, table, reject_row, &table, &e), 0);
 	origin_fsm_counts(fsm_of(shard), &counts);
 	assert_int_equal(counts.uploads | counts.deletions | counts.stuck, 0);

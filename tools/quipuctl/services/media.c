@@ -1,10 +1,20 @@
 /* quipuctl media: inspects attachment storage and CDN uploads (docs/internals/media.md). A node
- * reports on the shards that it leads, except that "stuck" and "retry" cover all shards. */
+ * reports on the shards that it leads, except that "stuck", "retry", "held" and "export" cover all
+ * shards. */
+#include "base/codec/base64.h"
+#include "base/codec/hex.h"
+#include "base/crypto/hash.h"
+#include "base/os/file.h"
+#include "base/timestamp.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/common/module.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
 
 static struct options {
 	bool checksums, all;
@@ -81,6 +91,9 @@ static void show_status(const json_t *o)
 	printf("%" PRIu64 " objects and uploads, %.1f MiB, in the %" PRIu64
 	       " shards that this node leads\n",
 	       ctl_uint(o, "objects"), get_mib(o, "bytes"), ctl_uint(o, "shards"));
+	if (ctl_uint(o, "held_objects"))
+		printf("kept only by legal holds: %" PRIu64 " objects, %.1f MiB\n",
+		       ctl_uint(o, "held_objects"), get_mib(o, "held_bytes"));
 	printf("storage: %.0f of %.0f MiB free, pressure level %s; %" PRIu64
 	       " active transfers on this node\n",
 	       get_mib(o, "free_bytes"), get_mib(o, "size_bytes"), ctl_string(o, "level"),
@@ -156,6 +169,130 @@ static int ctl_media_retry(struct ctl *c)
 	return ctl_show(c, o, show_retried);
 }
 
+static void show_held(const json_t *objects)
+{
+	char time[TIMESTAMP_SIZE];
+	struct table t;
+	json_t *o;
+	size_t i;
+
+	table_init(&t, "object bytes uploaded kind");
+	json_array_foreach(objects, i, o) {
+		table_cell(&t, "%s", ctl_string(o, "object"));
+		table_cell(&t, "%" PRIu64, ctl_uint(o, "size"));
+		table_cell(&t, "%s", timestamp_format(time, ctl_uint(o, "created_ms")));
+		table_cell(&t, "%s",
+			   json_is_true(json_object_get(o, "backup")) ? "backup" : "attachment");
+	}
+	table_print(&t, stdout);
+}
+
+static int ctl_media_held(struct ctl *c)
+{
+	json_t *objects, *page = NULL;
+	uint64_t account;
+	int rv;
+
+	if (!ctl_parse_account(c->args[0], &account))
+		return CTL_USAGE;
+	objects = json_array();
+	do {
+		json_t *request = json_pack("{s:s,s:o,s:O*}", "command", "media-held", "account",
+					    ctl_account_json(account), "first",
+					    json_object_get(page, "next"));
+
+		json_decref(page);
+		page = NULL;
+		rv = ctl_call(c, request, &page);
+		json_array_extend(objects, json_object_get(page, "objects"));
+	} while (!rv && json_object_get(page, "next"));
+	json_decref(page);
+	if (!rv && c->json)
+		return ctl_print_json(json_pack("{s:o}", "objects", objects));
+	if (!rv)
+		show_held(objects);
+	json_decref(objects);
+	return rv;
+}
+
+/* Reads the bytes at `offset` of the object that "media-export" has selected. */
+static int read_export(struct ctl *c, uint64_t offset, struct buf *out, struct err *e)
+{
+	json_t *response;
+	const char *text;
+	int rv = ctl_call(c,
+			  json_pack("{s:s,s:I}", "command", "media-export-read", "offset",
+				    (json_int_t)offset),
+			  &response);
+
+	if (rv)
+		return rv;
+	text = ctl_string(response, "data");
+	buf_clear(out);
+	if (!*text || !base64_get(out, text, strlen(text)))
+		err_set(e, ERR_FORMAT, "the node has sent invalid data for %s", c->args[1]);
+	json_decref(response);
+	return CTL_OK;
+}
+
+/* Returns the exit status of a failed request. Sets `e` after any other error. */
+static int download_export(struct ctl *c, const json_t *object, int fd, struct err *e)
+{
+	struct digest *hash = digest_new(DIGEST_SHA256);
+	uint8_t digest[DIGEST_LEN];
+	char hex[2 * SHA256_LEN + 1];
+	struct buf part = BUF_INIT;
+	int rv = CTL_OK;
+
+	for (uint64_t at = 0; at < ctl_uint(object, "size") && !rv && !e->code; at += part.len) {
+		rv = read_export(c, at, &part, e);
+		if (!rv && !e->code && !file_write_all(fd, part.data, part.len, c->args[2], e))
+			digest_put(hash, part.data, part.len);
+	}
+	buf_release(&part);
+	digest_end(hash, digest);
+	hex_encode(hex, digest, SHA256_LEN);
+	if (!rv && !e->code && strcmp(hex, ctl_string(object, "sha256")))
+		err_set(e, ERR_CORRUPT, "the held copy of %s does not match its digest",
+			c->args[1]);
+	if (!rv && !e->code && fsync(fd))
+		err_errno(e, errno, "cannot write %s", c->args[2]);
+	return rv;
+}
+
+static int ctl_media_export(struct ctl *c)
+{
+	struct err e = { 0 };
+	json_t *object = NULL;
+	uint64_t account;
+	int fd, rv;
+
+	if (!ctl_parse_account(c->args[0], &account))
+		return CTL_USAGE;
+	fd = open(c->args[2], O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	if (fd < 0) {
+		err_errno(&e, errno, "cannot create %s", c->args[2]);
+		return ctl_fail_locally(c, "file", &e);
+	}
+	rv = ctl_call(c,
+		      json_pack("{s:s,s:o,s:s?}", "command", "media-export", "account",
+				ctl_account_json(account), "object", c->args[1]),
+		      &object);
+	if (!rv)
+		rv = download_export(c, object, fd, &e);
+	close(fd);
+	if (e.code)
+		rv = ctl_fail_locally(c, "file", &e);
+	if (!rv && c->json)
+		return ctl_print_json(object);
+	if (rv)
+		unlink(c->args[2]);
+	else
+		printf("wrote %" PRIu64 " bytes to %s\n", ctl_uint(object, "size"), c->args[2]);
+	json_decref(object);
+	return rv;
+}
+
 static const struct cli_option option_table[] = {
 	{ "checksums", 0, NULL, "Also read every object and verify its contents.",
 	  CLI_FLAG(struct options, checksums) },
@@ -193,6 +330,18 @@ static const struct cli_command command_table[] = {
 			 "attachments. With OBJECT, an ID listed by \"quipuctl media stuck\", "
 			 "retries only that object.",
 	  .example = "quipuctl media retry" },
+	{ "media held", "ACCOUNT", "List the deleted objects that a legal hold keeps",
+	  RUN(ctl_media_held),
+	  .description = "Lists the account's objects that have expired, or that were deleted by "
+			 "the account or with it, under the IDs that clients knew. " ABOUT_ACCOUNT,
+	  .example = "quipuctl media held 1f0c6a52d93be470" },
+	{ "media export", "ACCOUNT OBJECT FILE", "Save a deleted object that a legal hold keeps",
+	  RUN(ctl_media_export),
+	  .description = "Writes the object, as its client has encrypted it, to a new file. The "
+			 "command is recorded for auditors. OBJECT is an ID listed by "
+			 "\"quipuctl media held\". " ABOUT_ACCOUNT,
+	  .example = "quipuctl media export 1f0c6a52d93be470 5be1c07a94d2386f01b7e4c9a3d8f62c "
+		     "object.bin" },
 	{ 0 },
 };
 
