@@ -144,7 +144,9 @@ static void store_contents(struct media_workload *all, const struct file *f)
 
 static void begin_op(struct media_workload *all, struct uploader *u)
 {
-	struct file *f = &u->files[rand_below(&all->rand, FILES)];
+	bool held = u == all->uploaders && all->hold == HOLD_IN_FORCE;
+	/* With few files, each goes through its whole life during the hold. */
+	struct file *f = &u->files[rand_below(&all->rand, held ? 2 : FILES)];
 
 	u->current = f;
 	switch (f->state) {
@@ -162,10 +164,9 @@ static void begin_op(struct media_workload *all, struct uploader *u)
 		u->op = rand_below(&all->rand, 4) ? OP_SWEEP :
 			rand_below(&all->rand, 8) ? OP_DROP :
 						    OP_REQUEUE;
-		if (u == all->uploaders && all->hold == HOLD_IN_FORCE && rand_below(&all->rand, 2))
+		if (held && rand_below(&all->rand, 4))
 			u->op = OP_DROP;
-		u->must_keep = u == all->uploaders && u->op == OP_DROP &&
-			       all->hold == HOLD_IN_FORCE;
+		u->must_keep = held && u->op == OP_DROP;
 		break;
 	case MEDIA_HELD_PENDING:
 	case MEDIA_HELD:
@@ -502,10 +503,11 @@ void media_workload_start(struct run *r)
 	r->media->origin.delay_max_us = 1 + rand_below(&r->media->rand, 2000000);
 	r->media->origin.fail_permille = r->media->origin.lost_permille = 100;
 	r->media->origin.failing_sixteenths = 1;
-	r->media->store.fail_permille = r->media->store.lost_permille = 50;
+	r->media->store.fail_permille = r->media->store.lost_permille = 100;
 	r->media->hold = HOLD_PLACING;
 	r->media->place_us = r->cluster.sim.now_us + rand_below(&r->media->rand, r->p.chaos_us / 4);
-	r->media->release_us = r->media->place_us + rand_below(&r->media->rand, r->p.chaos_us);
+	r->media->release_us = r->media->place_us + r->p.chaos_us / 2 +
+			       rand_below(&r->media->rand, r->p.chaos_us / 2);
 	for (i = 1; i <= r->cluster.cfg.nodes; i++) {
 		if (r->cluster.nodes[i].node)
 			media_workload_node_started(r, i);
