@@ -4,8 +4,6 @@ import os
 import re
 import subprocess
 
-import requests
-
 from support.conda import conda_program
 from support.waiting import until
 from swift import free_ports
@@ -37,10 +35,9 @@ class Minio:
 
     def _is_ready(self):
         assert self.process.poll() is None, (self.directory / "log").read_text()
-        try:
-            return requests.get(f"http://{self.address}/minio/health/cluster", timeout=WAIT_S).ok
-        except requests.ConnectionError:
-            return False
+        return not subprocess.run(["curl", "--silent", "--fail", "--noproxy", "*",
+                                   f"http://{self.address}/minio/health/cluster"],
+                                  stdout=subprocess.DEVNULL, timeout=WAIT_S).returncode
 
     def _request(self, method, path, content=b""):
         return subprocess.run(
