@@ -57,6 +57,20 @@ static int finish_request(struct connection *c, int status)
 	return status;
 }
 
+/* A deletion would only hide the object, so nothing may be uploaded, or reported as deleted. */
+static int check_versioning(struct connection *c, struct err *e)
+{
+	bool enabled;
+	int rv = check_interrupted(c, e);
+
+	if (!rv)
+		rv = s3_client_has_versioning(c->s3, &enabled, e);
+	return rv || !enabled ?
+		       rv :
+		       err_set(e, ERR_CONFIG,
+			       "cannot use the bucket: its versioning would keep erased payloads");
+}
+
 static int s3_get(struct bucket *b, const char *name, uint64_t offset, size_t n, struct buf *out,
 		  struct err *e)
 {
@@ -72,7 +86,7 @@ static int s3_put(struct bucket *b, const char *name, uint64_t size, bucket_sour
 {
 	struct connection *c = to_connection(b);
 	struct buf part = BUF_INIT;
-	int rv = 0;
+	int rv = check_versioning(c, e);
 
 	s3_upload_begin(c->s3, name, size);
 	for (uint64_t at = 0; !rv && at < size; at += part.len) {
@@ -95,26 +109,15 @@ static int s3_remove(struct bucket *b, const char *name, struct err *e)
 	return rv ? rv : finish_request(c, s3_client_delete(c->s3, name, e));
 }
 
-struct listing {
-	bucket_list_fn *cb;
-	void *arg;
-};
-
-static int on_listed(void *arg, const char *name, struct err *)
-{
-	const struct listing *l = arg;
-
-	l->cb(l->arg, name);
-	return 0;
-}
-
 static int s3_list(struct bucket *b, const char *directory, bucket_list_fn *cb, void *arg,
 		   struct err *e)
 {
 	struct connection *c = to_connection(b);
 	char *prefix = xasprintf("%s/", directory);
-	int rv = s3_client_list(c->s3, prefix, on_listed, &(struct listing){ cb, arg }, e);
+	int rv = check_versioning(c, e);
 
+	if (!rv)
+		rv = s3_client_list(c->s3, prefix, cb, arg, e);
 	free(prefix);
 	return finish_request(c, rv);
 }
@@ -174,10 +177,8 @@ static int dir_put(struct bucket *b, const char *name, uint64_t size, bucket_sou
 {
 	char *path = path_of(b, name), *directory = file_parent_dir(path);
 	char *part = xasprintf("%s.%d.part", path, (int)gettid());
-	int rv = create_directory(to_connection(b)->location, e);
+	int rv = create_directory(directory, e);
 
-	if (!rv)
-		rv = create_directory(directory, e);
 	if (!rv)
 		rv = write_file(b, part, size, source, arg, e);
 	if (!rv)
@@ -210,8 +211,9 @@ static int dir_list(struct bucket *b, const char *directory, bucket_list_fn *cb,
 	int rv = 0;
 
 	while (d && ((void)(errno = 0), (entry = readdir(d))))
-		cb(arg, entry->d_name);
-	if (errno && errno != ENOENT)
+		if ((rv = cb(arg, entry->d_name, e)))
+			break;
+	if (!rv && errno && (errno != ENOENT || access(to_connection(b)->location, F_OK)))
 		rv = err_errno(e, errno, "cannot list directory %s", path);
 	if (d)
 		closedir(d);

@@ -122,7 +122,7 @@ enum retain_verdict {
 	VERDICT_ERASED, /* delete the record's content as soon as possible */
 };
 
-/* The application's part in retention (retention.h). All callbacks but two are required. */
+/* The application's part in retention (retention.h). Callbacks are required unless noted. */
 struct fsm_retention_ops {
 	/* Decides on the leader whether a record is still needed. now_ms is Unix time, and
 	 * ttl_ms is the shard's TTL. */
@@ -139,6 +139,10 @@ struct fsm_retention_ops {
 	/* Called on the leader for a record that may be trimmed. If some of its metadata must
 	 * outlive it, appends a short, self-delimiting summary to `out`. */
 	void (*summarize)(struct fsm *m, const struct record_summary *record, struct buf *out);
+	/* Optional. The same for a record that is dead along with all earlier ones, in a shard with
+	 * cold segments. Applying an entry cannot find out from those what has left an inbox. */
+	void (*summarize_expiry)(struct fsm *m, const struct record_summary *record,
+				 struct buf *out);
 	/* Skips one summary. Sets in->bad if it is malformed. */
 	void (*skip_summary)(struct cursor *in);
 	/* Reads one valid summary and stores it. Runs on every replica before the trim. */

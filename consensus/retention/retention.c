@@ -42,7 +42,8 @@ struct retention_scan {
 	struct store_segment seg;
 	bool in_pass; /* the scan is the next step of the shard's erasure pass */
 	bool first;   /* the oldest segment, which can be trimmed unless slots are being copied */
-	bool cools;   /* the segment is to become cold */
+	bool reports_expiry; /* the segment starts the inboxes, and some segments are cold */
+	bool cools;	     /* the segment is to become cold */
 	/* The policy epoch, TTL, Raft term and clock_expiry_ms() when the scan started. */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
 	uint64_t minimum_ms; /* the minimum retention of that epoch */
@@ -285,11 +286,12 @@ static void act_on_findings(struct retention_scan *scan, uint64_t now_ms)
 {
 	struct node *n = scan->node;
 
+	if (scan->summaries.len) {
+		propose_summaries(scan);
+		return;
+	}
 	if (needs_summaries(scan)) {
-		if (scan->summaries.len)
-			propose_summaries(scan);
-		else
-			propose(scan, may_trim_segment(scan) ? RETAIN_TRIM : RETAIN_COLD);
+		propose(scan, may_trim_segment(scan) ? RETAIN_TRIM : RETAIN_COLD);
 		return;
 	}
 	/* Records that are kept only for readers of the log leave the inboxes on time. */
@@ -451,6 +453,8 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 
 	if (needs_summaries(scan))
 		m->ops->retention->summarize(m, record, &scan->summaries);
+	if (scan->reports_expiry && !scan->n_live)
+		m->ops->retention->summarize_expiry(m, record, &scan->summaries);
 	if (record->time_ms > scan->cmd.retain.newest_ms)
 		scan->cmd.retain.newest_ms = record->time_ms;
 	scan->content_bytes += record->content_bytes;
@@ -530,11 +534,11 @@ static void on_slice_read(struct disk_work *w)
 		if (record->offset >= scan->seg.base && record->offset < scan->seg.end)
 			classify_record(scan, record);
 	}
+	if (!needs_summaries(scan) && !(scan->reports_expiry && !scan->n_live))
+		buf_clear(&scan->summaries);
 	if (!scan->n_records) {
 		scan->complete = true;
 		act_on_findings(scan, node_now_ms(n));
-	} else if (scan->summaries.len && !needs_summaries(scan)) {
-		buf_clear(&scan->summaries);
 	}
 }
 
@@ -608,6 +612,9 @@ static struct retention_scan *new_segment_scan(struct shard *s, uint32_t i, bool
 	scan->in_pass = in_pass;
 	scan->first = i == 0 && !transfer_is_copying(shard_fsm(s));
 	scan->cools = should_cool(s, &seg);
+	scan->reports_expiry = starts_inboxes(s, &seg) &&
+			       store_tier_state(shard_store(s)).cold_end &&
+			       shard_fsm(s)->ops->retention->summarize_expiry;
 	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
 	return scan;
 }
@@ -660,6 +667,10 @@ static void use_remote_scan(struct shard *s, struct remote_scan *remote)
 	struct store_segment seg;
 
 	rs->next_ms = 0;
+	/* The other segments are compacted, although no erasure can be committed. */
+	for (unsigned i = 0; remote->status && in_pass && i < rs->pass->n; i++)
+		erasure_pass_keep(rs->pass, rs->pass->erasures[i].key, 0);
+	remote->skipped |= remote->status != 0;
 	if (remote->skipped && in_pass)
 		rs->pass->next = max_u64(rs->pass->next, remote->object.end);
 	for (uint32_t i = 0; !remote->skipped && i < store_segments(shard_store(s)); i++) {
@@ -680,7 +691,8 @@ static void finish_remote_scan(struct node *n, uint64_t now_ms)
 	struct shard *s = node_shard(n, remote->shard);
 
 	retention_of(n)->remote = NULL;
-	if (remote->status)
+	if (remote->status &&
+	    !(remote->keys && (remote->status == ERR_NOT_FOUND || remote->status == ERR_CHECKSUM)))
 		shard_state(s)->next_ms = now_ms + retention_of(n)->cfg.period_ms;
 	else if (shard_is_healthy(s) && s->role == RAFT_GROUP_LEADER &&
 		 s->term == shard_state(s)->term)

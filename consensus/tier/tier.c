@@ -29,9 +29,10 @@
 #define READ_RETRY_MS 1000
 #define SWEEP_PERIODS 30	 /* scan periods between sweeps if no object has become obsolete */
 #define FAILURE_MEMORY_MS 600000 /* A failed read that is not repeated counts for this long. */
+#define JOB_SLOW_MS 60000	 /* A job that takes longer counts as failing. */
 #define LOG_INTERVAL_MS 10000
 
-enum job_kind { JOB_NONE, JOB_UPLOAD, JOB_EVICT, JOB_SWEEP };
+enum job_kind { JOB_NONE, JOB_UPLOAD, JOB_EVICT, JOB_SWEEP, JOB_KINDS };
 
 struct job {
 	enum job_kind kind;
@@ -39,7 +40,7 @@ struct job {
 	struct bucket *bucket;
 	struct disk *disk;
 	uint32_t shard, min_block_bytes;
-	uint64_t term;
+	uint64_t term, started_ms;
 	struct tier_object object;
 	int status;
 	struct err err;
@@ -56,12 +57,16 @@ struct job {
 };
 
 struct tier_shard {
-	uint64_t next_ms, retry_ms; /* the earliest time of a job; the delay after a failure */
-	uint64_t failing_since_ms;  /* 0 if the latest job succeeded */
+	uint64_t next_ms; /* the earliest time of the next search for a job */
+	/* By kind of job, so that one that keeps failing does not hold up the others. */
+	struct backoff {
+		uint64_t since_ms, retry_ms, until_ms; /* 0 if the latest job succeeded */
+	} backoffs[JOB_KINDS];
+	uint64_t n_sampled; /* see sweep.first_sample */
 	uint64_t swept_ms, swept_garbage;
 	uint64_t wanted_end, swept_end; /* arguments of tier_deletions_done() */
-	uint64_t unreadable;		/* the number of an object that could not be evicted */
-	uint64_t n_missing;		/* objects that the latest sweep did not find */
+	bool sees_objects;  /* this node has found or stored one of the listed objects */
+	uint64_t n_missing; /* objects that the latest sweep did not find */
 };
 
 struct tier {
@@ -101,11 +106,19 @@ uint64_t tier_cutoff_ms(const struct node *n)
 
 /* ---- Failures ---------------------------------------------------------------------------- */
 
+static void report_failure(struct tier *t, const char *activity, const struct err *error)
+{
+	metric_add(M_TIER_ERRORS, 1);
+	if (node_now_ms(t->node) < t->log_ms)
+		return;
+	t->log_ms = node_now_ms(t->node) + LOG_INTERVAL_MS;
+	log_event(LOG_WARN, "tier_failed", "activity=%s reason=%s", activity,
+		  log_quote(error->msg));
+}
+
 void tier_report(struct node *n, enum tier_activity activity, const struct err *error)
 {
-	static const char *const names[] = { "write", "read", "scan" };
-	struct tier *t = tier_of(n);
-	struct outage *outage = &t->outages[activity];
+	struct outage *outage = &tier_of(n)->outages[activity];
 	uint64_t now_ms = node_now_ms(n);
 
 	if (!error) {
@@ -113,12 +126,7 @@ void tier_report(struct node *n, enum tier_activity activity, const struct err *
 		return;
 	}
 	*outage = (struct outage){ outage->first_ms ? outage->first_ms : now_ms, now_ms };
-	metric_add(M_TIER_ERRORS, 1);
-	if (now_ms < t->log_ms)
-		return;
-	t->log_ms = now_ms + LOG_INTERVAL_MS;
-	log_event(LOG_WARN, "tier_failed", "activity=%s reason=%s", names[activity],
-		  log_quote(error->msg));
+	report_failure(tier_of(n), activity == TIER_READING ? "read" : "scan", error);
 }
 
 static void update_gauges(struct tier *t, uint64_t now_ms)
@@ -132,11 +140,14 @@ static void update_gauges(struct tier *t, uint64_t now_ms)
 			since_ms = min_u64(since_ms, outage->first_ms);
 	}
 	for (uint32_t i = 0; i < node_shard_count(t->node); i++) {
-		if (t->shards[i].failing_since_ms)
-			since_ms = min_u64(since_ms, t->shards[i].failing_since_ms);
+		for (unsigned kind = 0; kind < JOB_KINDS; kind++)
+			if (t->shards[i].backoffs[kind].since_ms)
+				since_ms = min_u64(since_ms, t->shards[i].backoffs[kind].since_ms);
 		if (node_leads(t->node, i))
 			n_missing += t->shards[i].n_missing;
 	}
+	if (t->job.kind && now_ms - t->job.started_ms > JOB_SLOW_MS)
+		since_ms = min_u64(since_ms, t->job.started_ms);
 	metric_set(M_TIER_FAILING, (now_ms - since_ms) / 1000);
 	metric_set(M_TIER_MISSING, n_missing);
 }
@@ -162,16 +173,15 @@ static void abandon_job(struct tier *t)
 
 static void finish_job(struct tier *t)
 {
-	struct tier_shard *ts = &t->shards[t->job.shard];
+	struct backoff *b = &t->shards[t->job.shard].backoffs[t->job.kind];
 	uint64_t now_ms = node_now_ms(t->node);
+	uint64_t retry_ms = min_u64(max_u64(2 * b->retry_ms, RETRY_MIN_MS), RETRY_MAX_MS);
 
-	tier_report(t->node, TIER_WRITING, t->job.status ? &t->job.err : NULL);
-	ts->retry_ms = t->job.status ?
-			       min_u64(max_u64(2 * ts->retry_ms, RETRY_MIN_MS), RETRY_MAX_MS) :
-			       0;
-	ts->next_ms = now_ms + ts->retry_ms;
-	if (!t->job.status || !ts->failing_since_ms)
-		ts->failing_since_ms = t->job.status ? now_ms : 0;
+	if (t->job.status)
+		report_failure(t, "write", &t->job.err);
+	*b = t->job.status ? (struct backoff){ b->since_ms ? b->since_ms : now_ms, retry_ms,
+					       now_ms + retry_ms } :
+			     (struct backoff){ 0 };
 	release_job(&t->job);
 	start_next_job(t);
 }
@@ -183,7 +193,8 @@ static struct job *new_job(struct tier *t, struct shard *s, enum job_kind kind)
 			       .disk = node_env(t->node)->disk,
 			       .shard = s->id,
 			       .min_block_bytes = node_config(t->node)->tier.min_block_bytes,
-			       .term = s->term };
+			       .term = s->term,
+			       .started_ms = node_now_ms(t->node) };
 	return &t->job;
 }
 
@@ -245,6 +256,7 @@ static void on_committed(struct shard_call *c, int status, const struct fsm_resu
 		abandon_job(t);
 		return;
 	}
+	t->shards[t->job.shard].sees_objects = true;
 	metric_add(M_TIER_WRITTEN_BYTES, o->bytes);
 	log_event(LOG_INFO, "tier_uploaded",
 		  "object=%s kind=%s base=%" PRIu64 " end=%" PRIu64 " generation=%u bytes=%" PRIu64,
@@ -283,6 +295,12 @@ static void on_uploaded(struct disk_work *w)
 	finish_job(t);
 }
 
+/* A node with a wrong setting must not spread the objects of a shard over two buckets. */
+static bool uses_right_bucket(const struct tier *t, struct store *store, uint32_t shard)
+{
+	return t->shards[shard].sees_objects || !store_tier_state(store).n_objects;
+}
+
 static void on_numbered(struct shard_call *c, int status, const struct fsm_result *r)
 {
 	struct tier *t = c->arg;
@@ -292,7 +310,8 @@ static void on_numbered(struct shard_call *c, int status, const struct fsm_resul
 
 	if (!store)
 		return;
-	if (status || r->status || !is_open(store, &job->object)) {
+	if (status || r->status || !is_open(store, &job->object) ||
+	    !uses_right_bucket(t, store, job->shard)) {
 		abandon_job(t);
 		return;
 	}
@@ -312,15 +331,10 @@ static bool start_upload(struct tier *t, struct shard *s)
 	struct store *store = shard_store(s);
 	struct tier_object o;
 
-	if (s->role != RAFT_GROUP_LEADER || disk_monitor_shard_level(s) >= PRESSURE_READONLY)
+	if (s->role != RAFT_GROUP_LEADER || disk_monitor_shard_level(s) >= PRESSURE_READONLY ||
+	    !uses_right_bucket(t, store, s->id) ||
+	    !store_next_upload(store, tier_cutoff_ms(t->node), &o))
 		return false;
-	/* The files that could not be evicted can replace their object. */
-	if (store_next_eviction(store, &o) && o.number == t->shards[s->id].unreadable) {
-		t->shards[s->id].unreadable = 0;
-		o.n_blocks = 0;
-	} else if (!store_next_upload(store, tier_cutoff_ms(t->node), &o)) {
-		return false;
-	}
 	new_job(t, s, JOB_UPLOAD)->object = o;
 	propose(t, RETAIN_UPLOAD, on_numbered);
 	return true;
@@ -347,8 +361,6 @@ static void on_probed(struct disk_work *w)
 		return;
 	if (!job->status)
 		store_evict(store, &job->object);
-	else if (job->status == ERR_NOT_FOUND || job->status == ERR_CHECKSUM)
-		t->shards[job->shard].unreadable = job->object.number;
 	finish_job(t);
 }
 
@@ -356,8 +368,7 @@ static bool start_eviction(struct tier *t, struct shard *s)
 {
 	struct tier_object o;
 
-	if (!store_next_eviction(shard_store(s), &o) ||
-	    (s->role == RAFT_GROUP_LEADER && o.number == t->shards[s->id].unreadable))
+	if (!store_next_eviction(shard_store(s), &o))
 		return false;
 	new_job(t, s, JOB_EVICT)->object = o;
 	submit_job(t, run_probe, on_probed);
@@ -384,39 +395,41 @@ static void on_swept(struct disk_work *w)
 
 	if (!store)
 		return;
-	if (!job->status)
+	ts->sees_objects |= job->sweep.n_found > 0;
+	if (job->sweep.listed)
 		ts->n_missing = sweep_report_missing(&job->sweep, store);
-	/* An unmounted directory or a wrong bucket must not pass for one without obsolete
-	 * objects. */
-	if (!job->status && job->sweep.n && !job->sweep.n_found)
-		job->status = err_set(&job->err, ERR_NOT_FOUND,
-				      "the bucket has none of the objects of %s",
-				      job->sweep.directory);
+	/* A damaged object stays in the sample, so that its alert lasts. */
+	if (job->sweep.listed && !ts->n_missing)
+		ts->n_sampled += SWEEP_SAMPLES;
 	if (!job->status) {
 		ts->swept_ms = node_now_ms(t->node);
-		ts->swept_garbage = job->sweep.n_garbage;
+		ts->swept_garbage = job->sweep.state.n_garbage;
 		ts->swept_end = job->erased_end;
 	}
 	finish_job(t);
 }
 
-/* Any replica may sweep, however far it lags, because an obsolete object stays obsolete. But one
- * without a leader might have been excluded by an unsafe recovery. */
+/* Any replica may sweep, however far it lags, because an obsolete object stays obsolete. */
 static bool start_sweep(struct tier *t, struct shard *s)
 {
 	const struct tier_shard *ts = &t->shards[s->id];
 	struct tier_state state = store_tier_state(shard_store(s));
 	uint64_t age_ms = ts->swept_ms ? node_now_ms(t->node) - ts->swept_ms : UINT64_MAX;
-	uint64_t periods = ts->swept_garbage != state.n_garbage ? 1 : SWEEP_PERIODS;
+	uint64_t periods = ts->swept_garbage != state.n_garbage || ts->n_missing ? 1 :
+										   SWEEP_PERIODS;
 	bool is_due = s->role == RAFT_GROUP_LEADER &&
-		      age_ms >= periods * node_config(t->node)->retention.period_ms;
+		      (age_ms >= periods * node_config(t->node)->retention.period_ms ||
+		       !uses_right_bucket(t, shard_store(s), s->id));
 	struct job *job;
 
-	if (!state.home || !s->leader || (!is_due && ts->wanted_end == ts->swept_end))
+	if (!state.home || (!is_due && ts->wanted_end == ts->swept_end))
 		return false;
 	job = new_job(t, s, JOB_SWEEP);
 	job->erased_end = ts->wanted_end;
-	if (sweep_prepare(&job->sweep, shard_store(s), s->id, &job->err))
+	job->sweep.shard = s->id;
+	job->sweep.is_current = s->role == RAFT_GROUP_LEADER;
+	job->sweep.first_sample = ts->n_sampled;
+	if (sweep_prepare(&job->sweep, shard_store(s), &job->err))
 		abandon_job(t);
 	else
 		submit_job(t, run_sweep, on_swept);
@@ -439,6 +452,24 @@ bool tier_deletions_done(struct node *n, uint32_t shard, uint64_t end)
 
 /* ---- Scheduling -------------------------------------------------------------------------- */
 
+static bool start_job(struct tier *t, struct shard *s, uint64_t now_ms)
+{
+	static bool (*const start[JOB_KINDS])(struct tier *t, struct shard *s) = {
+		[JOB_UPLOAD] = start_upload, [JOB_EVICT] = start_eviction, [JOB_SWEEP] = start_sweep
+	};
+
+	for (unsigned kind = JOB_SWEEP; kind != JOB_NONE; kind--) {
+		struct backoff *b = &t->shards[s->id].backoffs[kind];
+
+		if (now_ms < b->until_ms)
+			continue;
+		if (shard_is_healthy(s) && start[kind](t, s))
+			return true;
+		*b = (struct backoff){ 0 }; /* The work that failed is no longer needed. */
+	}
+	return false;
+}
+
 static void start_next_job(struct tier *t)
 {
 	struct node *n = t->node;
@@ -451,13 +482,8 @@ static void start_next_job(struct tier *t)
 		struct shard *s = node_shard(n, t->next_shard++ % node_shard_count(n));
 		struct tier_shard *ts = &t->shards[s->id];
 
-		if (now_ms < ts->next_ms)
-			continue;
-		if (!shard_is_healthy(s) ||
-		    !(start_sweep(t, s) || start_eviction(t, s) || start_upload(t, s))) {
+		if (now_ms >= ts->next_ms && !start_job(t, s, now_ms))
 			ts->next_ms = now_ms + POLL_MS;
-			ts->failing_since_ms = 0;
-		}
 	}
 }
 

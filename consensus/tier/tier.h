@@ -28,8 +28,8 @@ uint64_t tier_cutoff_ms(const struct node *n);
  * to establish that, so the caller must ask again. The local replica must be healthy. */
 bool tier_deletions_done(struct node *n, uint32_t shard, uint64_t end);
 
-/* Reports the outcome of a request to the bucket. `error` is NULL on success. */
-enum tier_activity { TIER_WRITING, TIER_READING, TIER_SCANNING, TIER_ACTIVITIES };
+/* Reports the outcome of a read from the bucket. `error` is NULL on success. */
+enum tier_activity { TIER_READING, TIER_SCANNING, TIER_ACTIVITIES };
 void tier_report(struct node *n, enum tier_activity activity, const struct err *error);
 
 #endif

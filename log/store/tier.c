@@ -8,6 +8,7 @@
 
 #include <string.h>
 
+#define OBSOLETE_MARK 255
 #define TILE_MIN 256
 #define SEGMENT_BYTES_PER_LEAF 1024 /* The size of a tile follows that of a segment. */
 
@@ -34,13 +35,6 @@ static const uint8_t *object_key(uint8_t key[TIER_KEY_LEN], unsigned kind, uint6
 	key[0] = (uint8_t)kind;
 	put_be64(key + 1, base);
 	return key;
-}
-
-static bool has_object(struct store *s, unsigned kind, uint64_t base)
-{
-	uint8_t key[TIER_KEY_LEN];
-
-	return row_get(s, T_STORE_TIER, object_key(key, kind, base), sizeof key, NULL);
 }
 
 bool store_get_object(struct store *s, enum tier_kind kind, uint64_t base, struct tier_object *out)
@@ -76,7 +70,7 @@ static bool visit_row(void *arg, const void *, unsigned key_len, const void *val
 	struct tier_object o;
 
 	if (key_len != TIER_KEY_LEN || !tier_object_decode(&o, bytes_of(value, len)))
-		return true;
+		return false;
 	tier_object_set_name(&o, w->shard, w->home);
 	return w->cb(w->arg, &o);
 }
@@ -87,6 +81,29 @@ int store_walk_objects(struct store *s, bool (*cb)(void *arg, const struct tier_
 	struct object_walk w = { s->cfg.shard, store_tier_state(s).home, cb, arg };
 
 	return row_walk(s, T_STORE_TIER, visit_row, &w, e);
+}
+
+static bool add_obsolete(void *out, const void *key, unsigned key_len, const void *, uint32_t)
+{
+	if (key_len == 2 + sizeof(uint64_t))
+		buf_u64(out, get_be64((const uint8_t *)key + 2));
+	return true;
+}
+
+int store_list_obsolete(struct store *s, struct buf *out, struct err *e)
+{
+	return row_walk_from(s, T_STORE_TIER, (uint8_t[]){ OBSOLETE_MARK }, 1, add_obsolete, out,
+			     e);
+}
+
+/* The row stays for good, because the object may appear in the bucket at any later time. */
+static void make_obsolete(struct store *s, struct tier_state *state, uint64_t number)
+{
+	uint8_t key[2 + sizeof number] = { OBSOLETE_MARK };
+
+	put_be64(key + 2, number);
+	row_put(s, T_STORE_TIER, key, sizeof key, 1);
+	state->n_garbage++;
 }
 
 /* ---- Replicated changes ------------------------------------------------------------------ */
@@ -137,10 +154,10 @@ bool store_begin_upload(struct store *s, const struct tier_object *o, uint64_t n
 		return false;
 	if (!state.home)
 		state.home = home | 1;
-	/* With the time, not even a history that an unsafe recovery discards has used the
-	 * number. */
+	if (state.open_kind)
+		make_obsolete(s, &state, state.number);
+	/* With the time, not even another history of this shard has used the number. */
 	state.number = max_u64(state.number + 1, now_ms);
-	state.n_garbage += state.open_kind != 0;
 	state.open_kind = o->kind;
 	state.open_base = o->base;
 	save_state(s, &state);
@@ -159,14 +176,15 @@ bool store_commit_upload(struct store *s, const struct tier_object *o)
 	struct tier_state state = store_tier_state(s);
 	struct segment *seg = segment_by_base(s, o->base);
 	struct bytes stored = tier_object_bytes(o);
+	struct tier_object old;
 	uint8_t key[TIER_KEY_LEN];
 
 	if (!o->n_blocks || o->number != state.number || o->kind != state.open_kind ||
 	    o->base != state.open_base || !is_needed(s, &state, o))
 		return false;
 	state.open_kind = 0;
-	if (has_object(s, o->kind, o->base))
-		state.n_garbage++;
+	if (store_get_object(s, o->kind, o->base, &old))
+		make_obsolete(s, &state, old.number);
 	else
 		state.n_objects++;
 	row_set(s, T_STORE_TIER, object_key(key, o->kind, o->base), sizeof key, stored.data,
@@ -190,22 +208,23 @@ void tier_cancel_upload(struct store *s, enum tier_kind kind, uint64_t base)
 	if (state.open_kind != kind || state.open_base != base)
 		return;
 	state.open_kind = 0;
-	state.n_garbage++;
+	make_obsolete(s, &state, state.number);
 	save_state(s, &state);
 }
 
 void tier_drop(struct store *s, enum tier_kind kind, uint64_t base)
 {
 	struct tier_state state;
+	struct tier_object o;
 	uint8_t key[TIER_KEY_LEN];
 
 	tier_cancel_upload(s, kind, base);
-	if (!has_object(s, kind, base))
+	if (!store_get_object(s, kind, base, &o))
 		return;
 	row_del(s, T_STORE_TIER, object_key(key, kind, base), sizeof key);
 	state = store_tier_state(s);
 	state.n_objects--;
-	state.n_garbage++;
+	make_obsolete(s, &state, o.number);
 	save_state(s, &state);
 }
 
@@ -216,7 +235,6 @@ void store_set_tier_home(struct store *s, uint64_t home)
 	if (!state.home)
 		return;
 	state.home = home | 1;
-	state.open_kind = 0;
 	save_state(s, &state);
 }
 

@@ -8,7 +8,8 @@
  *
  *   key                value
  *   "state"            struct tier_state
- *   kind u8, base u64  struct tier_object */
+ *   kind u8, base u64  struct tier_object
+ *   255, 0, number u64 a zero byte: the upload with this number is obsolete */
 #ifndef QUIPU_LOG_STORE_TIER_H
 #define QUIPU_LOG_STORE_TIER_H
 
@@ -38,6 +39,9 @@ bool store_get_object(struct store *s, enum tier_kind kind, uint64_t base, struc
  * row_walk(). */
 int store_walk_objects(struct store *s, bool (*cb)(void *arg, const struct tier_object *o),
 		       void *arg, struct err *e);
+
+/* Appends the numbers of all obsolete uploads to `out`, as ascending u64. Fails like row_walk(). */
+int store_list_obsolete(struct store *s, struct buf *out, struct err *e);
 
 /* ---- Replicated state, changed only by applying entries ---------------------------------- */
 

@@ -14,8 +14,8 @@ struct bucket;
 
 /* Appends the next part of an object to `out`, at least one byte. Returns 0 or an error code. */
 typedef int bucket_source_fn(void *arg, struct buf *out, struct err *e);
-/* Receives a name without its directory. */
-typedef void bucket_list_fn(void *arg, const char *file);
+/* Receives a name without its directory. An error ends the listing. */
+typedef int bucket_list_fn(void *arg, const char *file, struct err *e);
 
 struct bucket_ops {
 	/* Appends up to n bytes from `offset` to `out`. Returns ERR_NOT_FOUND if the object does

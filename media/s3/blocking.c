@@ -30,6 +30,8 @@ struct s3_client {
 
 	struct s3_page page; /* of LIST */
 
+	bool has_versioning;
+
 	/* GET. */
 	struct buf *out;
 	size_t out_start, out_max;
@@ -152,6 +154,26 @@ int s3_client_delete(struct s3_client *c, const char *name, struct err *e)
 {
 	s3_begin_request(&c->job, "DELETE", name, on_deleted);
 	return send_request(c, "delete", e);
+}
+
+static void on_versioning(struct s3_job *job, unsigned status, const struct buf *body)
+{
+	static const char enabled[] = "<Status>Enabled</Status>";
+
+	client_of(job)->has_versioning = status == 200 && body->len &&
+					 memmem(body->data, body->len, enabled, sizeof enabled - 1);
+	on_response(job, status / 100 == 4 || status == 501 ? 200 : status, body);
+}
+
+int s3_client_has_versioning(struct s3_client *c, bool *enabled, struct err *e)
+{
+	int rv;
+
+	s3_begin_request(&c->job, "GET", NULL, on_versioning);
+	s3_add_query(&c->job, "versioning", "");
+	rv = send_request(c, "inspect", e);
+	*enabled = c->has_versioning;
+	return rv;
 }
 
 /* ---- GET --------------------------------------------------------------------------------- */

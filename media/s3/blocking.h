@@ -34,6 +34,10 @@ int s3_client_list(struct s3_client *c, const char *directory,
 int s3_client_get(struct s3_client *c, const char *name, uint64_t offset, size_t max,
 		  struct buf *out, uint64_t *size, struct err *e);
 
+/* Sets *enabled if the bucket keeps old versions of its objects. A service that does not answer the
+ * question, or not for this key, counts as one that keeps none. */
+int s3_client_has_versioning(struct s3_client *c, bool *enabled, struct err *e);
+
 /* Succeeds also if the object does not exist. */
 int s3_client_delete(struct s3_client *c, const char *name, struct err *e);
 

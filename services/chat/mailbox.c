@@ -190,7 +190,7 @@ int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e)
 	inbox_floor = row->floor;
 	if (flags >> ACCOUNT_TRIMS_SHIFT == shifted_trims >> ACCOUNT_TRIMS_SHIFT)
 		return 0; /* no trim since the previous call */
-	/* The indexes of cold segments cannot be read here. */
+	/* The indexes of cold segments cannot be read here. Retention raises the floor instead. */
 	if (store_key_may_be_cold(m->store, account))
 		return 0;
 	rv = store_key_oldest(m->store, account, inbox_floor + 1, &oldest_retained, e);

@@ -15,6 +15,8 @@
 #include "services/chat/retention.h"
 #include "base/assert.h"
 #include "base/cursor.h"
+#include "consensus/fsm/former_owner.h"
+#include "consensus/fsm/slot_fsm.h"
 #include "services/account/account_fsm.h"
 #include "services/account/fanout_queue.h"
 #include "services/audit/consumer_fsm.h"
@@ -23,6 +25,9 @@
 #include "services/chat/group.h"
 #include "services/chat/group_members.h"
 #include "services/events.h"
+
+/* A mailbox regains the space of its expired records in steps of this many. */
+#define FLOOR_STEP 64
 
 /* Appends the acknowledgement of the record's send to `out` if the send can still be retried. A
  * retry must get the original acknowledgement even after the record is trimmed.
@@ -44,7 +49,32 @@ static void summarize_record(struct fsm *m, const struct record_summary *record,
 	if (!record->seq || !dedupe_contains(m, ack.from, ack.device, ack.id, ack.offset))
 		return;
 	memcpy(ack.mid, record->mid, 16);
+	buf_u8(out, SUMMARY_ACK);
 	dedupe_result_put(out, &ack);
+}
+
+static void summarize_expiry(struct fsm *m, const struct record_summary *record, struct buf *out)
+{
+	const struct account_row *row = record->n % FLOOR_STEP ? NULL :
+								 account_get_row(m, record->key);
+
+	/* The records of an earlier stay in this shard may be live in the later one. */
+	if (!row || record->n <= row->floor || record->offset < former_owner_end(m, record->key))
+		return;
+	buf_u8(out, SUMMARY_FLOOR);
+	buf_u64(out, record->key);
+	buf_u64(out, record->n);
+}
+
+static void raise_floor(struct fsm *m, uint64_t account, uint64_t floor)
+{
+	struct account_row *row;
+
+	if (!fsm_key_writable(m, account) || floor > account_inbox_end(m, account) ||
+	    !(row = account_get_row(m, account)) || floor <= row->floor)
+		return;
+	row->floor = floor;
+	row_dirty(m->store, row);
 }
 
 /* Reads one output of summarize_record(), and sets in->bad if it is malformed. */
@@ -59,15 +89,24 @@ static void read_summary(struct cursor *in, struct dedupe_result *ack)
 
 static void skip_summary(struct cursor *in)
 {
-	read_summary(in, &(struct dedupe_result){ 0 });
+	if (cursor_u8(in) == SUMMARY_FLOOR)
+		cursor_bytes(in, 2 * sizeof(uint64_t));
+	else
+		read_summary(in, &(struct dedupe_result){ 0 });
 }
 
-/* Stores one output of summarize_record(). Runs on every replica before the trim. */
+/* Stores one summary. Runs on every replica before the trim. */
 static void save_summary(struct fsm *m, struct cursor *in)
 {
 	struct dedupe_result ack;
 	uint8_t key[20], *row;
 
+	if (cursor_u8(in) == SUMMARY_FLOOR) {
+		uint64_t account = cursor_u64(in);
+
+		raise_floor(m, account, cursor_u64(in));
+		return;
+	}
 	read_summary(in, &ack);
 	AZ(in->bad);
 	if (!dedupe_contains(m, ack.from, ack.device, ack.id, ack.offset))
@@ -140,6 +179,7 @@ const struct fsm_retention_ops chat_retention = {
 	.is_held = is_held,
 	.may_trim = may_trim,
 	.summarize = summarize_record,
+	.summarize_expiry = summarize_expiry,
 	.skip_summary = skip_summary,
 	.save_summary = save_summary,
 };

@@ -4,6 +4,9 @@
 
 #include "services/service.h"
 
+/* The first byte of a summary. A struct dedupe_result follows, or an account and a floor (u64). */
+enum summary_kind { SUMMARY_ACK, SUMMARY_FLOOR };
+
 extern const struct fsm_retention_ops chat_retention;
 
 /* Implements fsm_retention_ops.classify. A record is dead once it has expired or all devices

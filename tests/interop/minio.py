@@ -51,6 +51,10 @@ class Minio:
     def create_bucket(self, bucket):
         self._request("PUT", bucket)
 
+    def enable_versioning(self, bucket):
+        self._request("PUT", f"{bucket}?versioning=", b"<VersioningConfiguration><Status>Enabled"
+                                                      b"</Status></VersioningConfiguration>")
+
     def put(self, bucket, name, content):
         self._request("PUT", f"{bucket}/{name}", content)
 

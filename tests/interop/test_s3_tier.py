@@ -2,6 +2,8 @@
 import asyncio
 import os
 
+import pytest
+
 from bucket import Bucket
 from support.api.device import hex_id, new_accounts
 from support.api.traffic import read_all, send
@@ -36,3 +38,16 @@ def test_segments_move_to_the_bucket_and_survive_a_wrong_key(backup_service, tmp
         node.process.wait_line("event=tier_uploaded .* base=0 .* generation=1")
         assert len(names := backup_service.names(bucket.bucket)) >= 1 and first not in names
         assert [r["body"] for r in asyncio.run(read_all(node.address, recipient))] == bodies
+
+
+def test_bucket_with_versioning_is_refused(backup_service, tmp_path):
+    if not hasattr(backup_service, "enable_versioning"):
+        pytest.skip("the service has no versioning")
+    bucket = Bucket(backup_service, tmp_path)
+    backup_service.enable_versioning(bucket.bucket)
+    with running(tmp_path / "data",
+                 [*TIERED, bucket.setting.replace("media.store", "tier.location")]) as node:
+        (sender,), (recipient,) = new_accounts(node, 2)
+        send(node, sender, [(recipient.account, b"hello")])
+        node.process.wait_line("event=tier_failed .* versioning")
+        assert not backup_service.names(bucket.bucket)

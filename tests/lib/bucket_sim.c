@@ -112,8 +112,9 @@ static int on_list(struct bucket *bucket, const char *directory, bucket_list_fn 
 	if (maybe_fail(bucket, e))
 		return ERR_UNAVAILABLE;
 	for (size_t i = 0; i < b->n; i++)
-		if (!strncmp(b->objects[i].name, directory, n))
-			cb(arg, b->objects[i].name + n + 1);
+		if (!strncmp(b->objects[i].name, directory, n) &&
+		    cb(arg, b->objects[i].name + n + 1, e))
+			return e->code;
 	return 0;
 }
 

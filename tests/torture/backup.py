@@ -47,7 +47,7 @@ class Backup(threading.Thread):
         """Returns the command's result, or None if new snapshots have replaced those it read."""
         catalog = self._catalog()
         shutil.rmtree(self.scratch, ignore_errors=True)
-        self.scratch.mkdir()
+        (self.scratch / "bucket").mkdir(parents=True)
         result = subprocess.run([self.torture.ctl, "--json", "restore", "--from", self.location,
                                  "--config", self._write_config()], capture_output=True, text=True,
                                 timeout=self.TIMEOUT_S, check=False)

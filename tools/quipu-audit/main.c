@@ -243,7 +243,8 @@ static const struct cli_command commands[] = {
 		  "offset.\n"
 		  "The exit status is 3 if a check was not possible: the source is unavailable, "
 		  "the newest records of a cluster stay unsigned for --timeout, or a backup or "
-		  "bundle is older than the state file.",
+		  "bundle is older than the state file. It is 4 after a restore, 5 if retention "
+		  "has deleted records of the period, and 6 if an erasure is overdue.",
 	  .example = "quipu-audit verify -s https://chat.example.org -c auditor.cred -t trust.txt "
 		     "--state verify.state --report audit.html\n"
 		     "quipu-audit verify --backup /backup -t trust.txt" },

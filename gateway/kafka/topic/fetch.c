@@ -16,12 +16,14 @@
 #include "gateway/kafka/quota.h"
 #include "gateway/kafka/topic/record_batch.h"
 #include "gateway/routing/router.h"
+#include "log/store/tier.h"
 #include "services/audit/audit.h"
 
 #include <stdlib.h>
 
 #define FETCH_BYTES_MAX (1u << 20) /* records in a response, unless the first one is larger */
 #define FETCH_WAIT_MAX_MS 30000
+#define FETCH_COLD_WAIT_MS 500	   /* for the bucket, whose download continues for the next fetch */
 #define FETCH_READS_MAX 4	   /* concurrent queries of one fetch */
 #define FETCH_ROOM_MIN (64u << 10) /* less space is not worth another query of a partition */
 #define FETCH_PARTITION_HEADER 48  /* bytes before a partition's records, at most */
@@ -48,6 +50,7 @@ struct partition {
 	struct list watch, pending;
 	struct router_call *call; /* the query in flight, or NULL */
 	size_t reserved;	  /* the part of the response that the query may fill */
+	uint64_t read_ms;	  /* when it began */
 	int32_t index, epoch;
 	enum kafka_error error;
 	uint64_t next; /* the offset to read next */
@@ -65,6 +68,8 @@ struct fetch {
 	size_t min_bytes, max_bytes;
 	size_t bytes, reserved; /* sums over the partitions */
 	unsigned reads;		/* queries in flight */
+	uint64_t deadline_ms;	/* the end of max_wait_ms */
+	bool skips_cold;	/* the bucket has been too slow */
 	bool expired;		/* max_wait_ms has passed */
 	bool full;		/* one of the partitions is full */
 	bool queued;		/* resume_fetch() will run when a read is admitted */
@@ -232,11 +237,18 @@ static bool is_confirmed(const struct partition *p)
 	return p->fetch->fetcher->shards[p->index].confirmed_epoch == p->epoch;
 }
 
+static bool is_cold(const struct partition *p)
+{
+	struct fsm *m = node_local_fsm(p->fetch->fetcher->env->node, (uint32_t)p->index);
+
+	return m && p->next < store_tier_state(m->store).cold_end;
+}
+
 static bool should_read(const struct partition *p)
 {
 	const struct fetch *f = p->fetch;
 
-	if (p->error || p->call || p->full)
+	if (p->error || p->call || p->full || (f->skips_cold && is_cold(p)))
 		return false;
 	/* A steady stream of new records must not delay a response that is due. */
 	if (p->caught_up && (f->expired || f->bytes >= f->min_bytes))
@@ -266,6 +278,7 @@ static void start_read(struct partition *p)
 	p->reserved = min_u64(p->reserved, AUDIT_PAGE_BYTES_MAX);
 	f->reserved += p->reserved;
 	f->reads++;
+	p->read_ms = clock_ms(f->request->env->clock);
 	/* The headers make a record larger in a batch than in a page. */
 	query.max_bytes = (uint32_t)(p->reserved * 3 / 4 + 1);
 	p->call->shard = (uint32_t)p->index;
@@ -334,11 +347,33 @@ static void advance(struct fetch *f)
 	}
 }
 
-static void on_expired(struct kafka_request *r)
+static void on_timer(struct kafka_request *r);
+
+static void set_timer(struct fetch *f, uint64_t now_ms)
 {
+	uint64_t at_ms = f->expired ? UINT64_MAX : f->deadline_ms;
+
+	if (*f->request->env->conf->tier.location)
+		at_ms = min_u64(at_ms, now_ms + FETCH_COLD_WAIT_MS);
+	if (at_ms != UINT64_MAX)
+		kafka_set_timer(f->request, at_ms, on_timer);
+}
+
+/* A partition that waits for the bucket must not delay the others. */
+static void on_timer(struct kafka_request *r)
+{
+	uint64_t now_ms = clock_ms(r->env->clock);
 	struct fetch *f = r->arg;
 
-	f->expired = true;
+	f->expired |= now_ms >= f->deadline_ms;
+	for (struct partition *p = f->partitions; f->reads && p < f->partitions + f->n_partitions;
+	     p++) {
+		if (!p->call || now_ms - p->read_ms < FETCH_COLD_WAIT_MS / 2 || !is_cold(p))
+			continue;
+		end_read(p, 0);
+		f->skips_cold = true;
+	}
+	set_timer(f, now_ms);
 	advance(f);
 }
 
@@ -451,10 +486,9 @@ void kafka_fetch(struct kafka_request *r)
 	add_topics(f, req->topics);
 	watch_partitions(f);
 	mark_all_pending(f);
-	if (wait_ms && f->n_partitions)
-		kafka_set_timer(r, clock_ms(r->env->clock) + wait_ms, on_expired);
-	else
-		f->expired = true;
+	f->deadline_ms = clock_ms(r->env->clock) + wait_ms;
+	f->expired |= !wait_ms || !f->n_partitions;
+	set_timer(f, f->deadline_ms - wait_ms);
 	advance(f);
 }
 

@@ -32,7 +32,7 @@ OPERATIONS = json.loads((ROOT / "tests/golden/format/operations.json").read_text
 COMMON_MESSAGES = {"PROPOSE": MSG_PROPOSE, "QUERY": MSG_QUERY, "SLOT_TABLE_REQUEST": 46,
                    "NODE_TABLE_REQUEST": 73, "TRACED": MSG_TRACED, "TIME_REQUEST": 90,
                    "WORKER_LOAD": 119, "WORKER_INFO": 120, "ADDRESS_REQUEST": 85,
-                   "PROXY_REQUEST": MSG_PROXY_REQUEST}
+                   "PROXY_REQUEST": MSG_PROXY_REQUEST, "REPLICA_QUERY": 30}
 ROLE_MESSAGES = {
     "gateway": {"SUB": 19, "CREDIT": 20, "UNSUB": 21, "DATAGRAM": 80, "SUB_FLAGS": 82},
     "push": {"PUSH_PROVIDERS": 121, "PUSH_RESULT": 123},

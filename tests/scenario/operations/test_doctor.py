@@ -351,6 +351,8 @@ CASES = [
     ("rack", WARN, lambda s: s[1]["node-list"]["racks"][1].update(stops=[4]),
      "rack r2 (node 2) would stop 1 shard: 4"),
     ("rack", WARN, lambda s: s[1]["node-list"]["nodes"][2].update(rack=""), "node.rack is not set"),
+    ("tier", WARN, on_node_2(["stats", "stats", "tier_failing_seconds"], 600), "failing for 600 s"),
+    ("tier", ERROR, on_node_2(["stats", "stats", "tier_missing_objects"], 2), "2 objects"),
     ("backup-old", WARN, on_node_2(["config", "config", "backup.location"], "/backup"),
      "no continuous backup has reported"),
     ("config", ERROR, on_node_2(["config", "config", "raft.election_timeout"], "1500ms"),

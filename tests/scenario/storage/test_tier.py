@@ -15,13 +15,15 @@ from support.audit.verify import DELETED, FAILED, NOT_ERASED, UNCHECKED, VERIFIE
 from support.ctl.backup import following, wait_backed_up
 from support.node_state import on_disk, segments
 from support.presets import TIERED, running
-from support.programs import ctl, run_program
+from support.programs import ctl, json_lines, run_program
 from support.server import Cluster, metric
+from support.testenv import WAIT_S
 from support.waiting import retry_if_file_vanishes, until
 
 
 @pytest.fixture
 def bucket(work_dir):
+    (work_dir / "bucket").mkdir()
     return work_dir / "bucket"
 
 
@@ -39,7 +41,7 @@ def objects(bucket):
 
 @retry_if_file_vanishes
 def in_bucket(bucket, body):
-    return any(body in path.read_bytes() for path in bucket.glob("*/*"))
+    return any(body in path.read_bytes() for path in bucket.glob("*/*") if path.is_file())
 
 
 def fill(node, sender, to, count=40, size=6000):
@@ -125,14 +127,15 @@ def test_objects_are_stored_once_and_a_rebuilt_replica_copies_none(bucket):
 # ---- Faults of the bucket
 
 def test_local_data_stays_while_the_bucket_is_down(work_dir, bucket):
-    bucket.write_text("not a directory")
+    bucket.rmdir()  # as if its file system were not mounted
     with running(work_dir / "data", [*TIERED, f"tier.location={bucket}"]) as node:
         (alice,), (bob,) = new_accounts(node, 2)
         bodies = fill(node, alice, bob)
         until(lambda: metric(node, "tier_failing_seconds") > 0, "the metric")
         assert "event=tier_failed" in node.process.log
         assert all(on_disk(node, body) for body in bodies)
-        bucket.unlink()
+        assert not bucket.exists()
+        bucket.mkdir()
         await_tiered(bucket, [node], *bodies)
         until(lambda: metric(node, "tier_failing_seconds") == 0, "the metric")
 
@@ -174,6 +177,57 @@ def test_missing_object_is_reported(node, bucket):
     until(lambda: metric(node, "tier_missing_objects") == 1, "the metric")
 
 
+def test_copy_of_a_node_deletes_nothing_of_the_original(node, bucket, work_dir):
+    (alice,), (bob,) = new_accounts(node, 2)
+    bodies = fill(node, alice, bob, 1)
+    await_tiered(bucket, [node], *bodies)
+    node.stop()
+    shutil.copytree(node.data, work_dir / "copy")
+    bodies += fill(node.start(), alice, bob, 1)
+    await_tiered(bucket, [node], *bodies)
+    with running(work_dir / "copy", [*TIERED, f"tier.location={bucket}"]) as copy:
+        copy.admin("retention-minimum", seconds=0)
+        copy.admin("retention-ttl", seconds=1)
+        copy.process.wait_line("event=segment_trimmed")
+        copy.process.wait_line("event=tier_failed .* another cluster")
+        errors = metric(copy, "tier_errors")
+        until(lambda: metric(copy, "tier_errors") > errors, "another sweep")
+    assert inbox(node, bob) == bodies
+
+
+def test_lost_and_undeletable_objects_stop_no_other_work(node, bucket):
+    (alice,), (bob,), (erased,) = new_accounts(node, 3)
+    lost, = fill(node, alice, bob, 1)
+    await_tiered(bucket, [node], lost)
+    secrets = fill(node, alice, erased, 20)
+    await_tiered(bucket, [node], *secrets)
+    paths = {body: path for path in objects(bucket) for body in (lost, secrets[0])
+             if body in path.read_bytes()}
+    paths[lost].unlink()
+    paths[secrets[0]].with_suffix(".part").mkdir()  # it is deleted with the object, which fails
+    node.admin("account-erase", account=hex_id(erased))
+    until(lambda: not any(in_bucket(bucket, body) for body in secrets), "the deletion")
+    await_tiered(bucket, [node], *fill(node, alice, bob, 1))
+    until(lambda: metric(node, "tier_failing_seconds") and metric(node, "erasure_stalled_seconds"),
+          "the metrics")
+
+
+def test_kafka_fetch_serves_recent_records_while_the_bucket_is_down(work_dir, bucket):
+    with running(work_dir / "data", [*TIERED, "shards.count=2", f"tier.location={bucket}",
+                                     "kafka.listen=127.0.0.1:0"]) as node:
+        old, recent = device_in_shard(node, 0), device_in_shard(node, 1)
+        await_tiered(bucket, [node], *fill(node, recent, old, 1))
+        node.stop()
+        bucket.rename(bucket.with_name("away"))
+        node.set("tier.age=1h")
+        ack, = send(node.start(), old, [(recent.account, b"recent")])
+        client = kafka.Connection(node.kafka_address, node.auditor())
+        response = client.call("Fetch", 11, topics=kafka.topics(
+            {"index": 0, "offset": 0}, {"index": 1, "offset": ack["offset"]}))
+        cold, live = response["topics"][0]["partitions"]
+        assert not cold["error"] and not cold["records"] and b"recent" in live["records"]
+
+
 def test_missing_index_is_rebuilt_and_a_corrupt_segment_is_not_uploaded(work_dir, bucket):
     with running(work_dir / "data", TIERED) as node:
         (alice,), (bob,) = new_accounts(node, 2)
@@ -209,23 +263,30 @@ def test_erasure_waits_for_a_hold_and_removes_the_payload_from_the_bucket(node, 
     assert inbox(node, bob) == [kept]
 
 
-def test_replica_with_another_bucket_keeps_its_files_and_does_not_attest(bucket, work_dir):
+def test_replica_with_another_bucket_neither_evicts_nor_attests_nor_uploads(bucket, work_dir):
     cluster = Cluster(shards=1, settings=[*TIERED, "placement.automatic=no"])
+    (work_dir / "other").mkdir()
     for i, node in cluster.nodes.items():
         node.set(f"tier.location={bucket if i < 3 else work_dir / 'other'}")
     with cluster:
         cluster.transfer(0, 1)
         node, stray = cluster.nodes[1], cluster.nodes[3]
         auditor = Auditor(node, work_dir)
-        (alice,), (erased,) = new_accounts(node, 2)
-        fill(node, alice, alice, 1)
+        (alice,), (bob,), (erased,) = new_accounts(node, 3)
+        fill(node, alice, bob, 1)
         secret, = fill(node, alice, erased, 1)
         await_tiered(bucket, [node, cluster.nodes[2]], secret)
         assert on_disk(stray, secret)
         node.admin("account-erase", account=hex_id(erased))
         until(lambda: not in_bucket(bucket, secret) and not on_disk(stray, secret), "the erasure")
         until(lambda: metric(stray, "erasure_stalled_seconds") > 2, "the metric")
-        assert not is_erased(auditor) and metric(stray, "tier_failing_seconds")
+        until(lambda: metric(stray, "tier_failing_seconds"), "the metric")
+        assert not is_erased(auditor)
+        cluster.transfer(0, 3)
+        fill(node, alice, bob, 1)
+        errors = metric(stray, "tier_errors")
+        until(lambda: metric(stray, "tier_errors") > errors + 1, "further attempts", 4 * WAIT_S)
+        assert not objects(work_dir / "other")
 
 
 def test_retention_deletes_segments_from_the_bucket_and_keeps_their_hashes(node, bucket, work_dir):
@@ -240,6 +301,23 @@ def test_retention_deletes_segments_from_the_bucket_and_keeps_their_hashes(node,
     until(lambda: not in_bucket(bucket, bodies[0]) and not in_bucket(bucket, bodies[-1]),
           "the deletion")
     auditor.audit(status=DELETED)   # proves consistency with a checkpoint from before the trim
+
+
+def test_mailbox_regains_the_space_of_expired_records_while_later_ones_are_remote(node, bucket):
+    (alice,), (bob,) = new_accounts(node, 2)
+    node.process.wait_line("event=tier_uploaded")
+    last = os.urandom(1000)
+    send(node, alice, [(bob.account, b"soon gone")] * 129 + [(bob.account, last)], ttl=5)
+    await_tiered(bucket, [node], last)
+    await_tiered(bucket, [node], *fill(node, alice, bob, 1))
+
+    def floor():
+        dump = run_program("quipu-dump", "--json", "--payload", *node.data.glob("shards/*/*.mdb"),
+                           status=(0, 1, 3)).stdout     # a checkpoint may be in progress
+        return [bytes.fromhex(row["value"])[8] for row in json_lines(dump)
+                if row.get("table") == "account" and row["key"] == hex_id(bob)]
+
+    until(lambda: floor() == [128], "the floor of the inbox", interval=0.2)
 
 
 def test_slot_move_carries_remote_records(work_dir, bucket):
@@ -290,9 +368,10 @@ def test_restore_repeats_the_uploads_and_erasures_of_a_continuous_backup(node, b
         bodies += fill(node, alice, bob)
         node.admin("account-erase", account=hex_id(erased))
         await_tiered(bucket, [node], *bodies)
-        until(lambda: is_erased(auditor), "the attestation", interval=0.3)
+        until(lambda: not in_bucket(bucket, secret), "the erasure")
         wait_backed_up([node])
     new_bucket = work_dir / "new-bucket"
+    new_bucket.mkdir()
     node.set(f"tier.location={new_bucket}")
     restore(auditor, work_dir / "backup", f"tier.location={new_bucket}")
     await_tiered(new_bucket, [node], *bodies)

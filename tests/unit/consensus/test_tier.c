@@ -134,7 +134,7 @@ static void sweep(struct fixture *fx)
 	struct sweep s = { 0 };
 	struct err e;
 
-	assert_int_equal(sweep_prepare(&s, fx->s, 0, &e), 0);
+	assert_int_equal(sweep_prepare(&s, fx->s, &e), 0);
 	assert_int_equal(sweep_run(&s, fx->bucket, &e), 0);
 	assert_int_equal(sweep_report_missing(&s, fx->s), 0);
 	sweep_release(&s);
@@ -295,6 +295,52 @@ static void test_tile_outlives_its_records_until_its_hashes_expire(void **state)
 	assert_int_equal(fx->sim.n, 0);
 }
 
+static int try_sweep(struct fixture *fx, uint64_t first_sample, uint64_t *missing)
+{
+	struct sweep s = { .is_current = true, .first_sample = first_sample };
+	struct err e;
+	int rv;
+
+	assert_int_equal(sweep_prepare(&s, fx->s, &e), 0);
+	rv = sweep_run(&s, fx->bucket, &e);
+	*missing += sweep_report_missing(&s, fx->s);
+	sweep_release(&s);
+	return rv;
+}
+
+static void test_sweep_deletes_nothing_beside_an_object_of_another_history(void **state)
+{
+	struct fixture *fx = *state;
+	struct tier_object foreign = { .number = 1000, .bytes = 1 };
+	uint64_t missing = 0;
+	size_t n;
+
+	tier_everything(fx);
+	store_trim(fx->s, 0, RECORDS, RECORDS);
+	tier_object_set_name(&foreign, 0, store_tier_state(fx->s).home);
+	assert_int_equal(tier_upload(fx->bucket, &foreign, 1, tier_read_buffer,
+				     &(struct buf){ .data = (uint8_t[]){ 1 } }, NULL),
+			 0);
+	n = fx->sim.n;
+	assert_int_equal(try_sweep(fx, 0, &missing), ERR_EXISTS);
+	assert_int_equal(fx->sim.n, n);
+	assert_int_equal(fx->bucket->ops->remove(fx->bucket, foreign.name, NULL), 0);
+	assert_int_equal(try_sweep(fx, 0, &missing), 0);
+	assert_int_equal(fx->sim.n, 2);
+}
+
+static void test_round_of_sweeps_finds_a_truncated_object(void **state)
+{
+	struct fixture *fx = *state;
+	uint64_t missing = 0;
+
+	tier_everything(fx);
+	fx->sim.objects[fx->sim.n / 2].content.len--;
+	for (uint64_t first = 0; first < fx->sim.n; first += SWEEP_SAMPLES)
+		assert_int_equal(try_sweep(fx, first, &missing), 0);
+	assert_int_equal(missing, 1);
+}
+
 /* Drops, swaps, truncates or splices a part of the object, or changes a bit. */
 static void forge(struct rand *r, struct buf *content, const struct buf *other)
 {
@@ -371,6 +417,8 @@ int main(void)
 		TEST(test_compaction_replaces_an_object),
 		TEST(test_sweep_keeps_only_the_upload_that_can_still_be_committed),
 		TEST(test_tile_outlives_its_records_until_its_hashes_expire),
+		TEST(test_sweep_deletes_nothing_beside_an_object_of_another_history),
+		TEST(test_round_of_sweeps_finds_a_truncated_object),
 		TEST(test_forged_bucket_causes_errors_and_no_wrong_answer),
 	};
 

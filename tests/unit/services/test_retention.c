@@ -142,10 +142,12 @@ static void test_retry_after_trim_gets_the_original_ack(void **state)
 		rc.time_ms = f.time_ms;
 		rc.n = f.n;
 		memcpy(rc.mid, f.mid, 16);
+		buf_u8(&b, SUMMARY_ACK);
 		dedupe_result_put(&b, &rc);
 	}
 	/* A result that matches no entry of the deduplication window is ignored. */
 	rc.offset++;
+	buf_u8(&b, SUMMARY_ACK);
 	dedupe_result_put(&b, &rc);
 	keep = SYSTEM_CMD(RETAIN, .retain = { RETAIN_SUMMARIES, .end = n, .bytes = b.data,
 					      .bytes_len = (uint32_t)b.len });

@@ -186,9 +186,9 @@ static void state_limits(struct statement *s, const struct msglog_trust *trust)
 		"several devices.",
 		"That the operators' actions, the holds, the steps of an erasure and the deletions "
 		"by retention are all listed.",
-		"Apart from what is proven above, completeness rests on the server's index, and on "
-		"the person who made this report. An auditor can check it by reading the whole "
-		"log, with `quipu-audit report --scan` and `quipu-audit verify`.",
+		"Apart from what is proven above, completeness rests on the person who made this "
+		"report, and on the server's index unless that person used `--scan`. An auditor "
+		"can check it with `quipu-audit report --scan` and `quipu-audit verify`.",
 		"That the devices and the memberships are complete. They follow from device lists "
 		"and group changes, whose content retention may have deleted. The content of "
 		"changes that concern other members is omitted, which is not verifiable.",

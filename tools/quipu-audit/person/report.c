@@ -205,6 +205,9 @@ static void add_summary(json_t *report)
 	const char *until = json_string_value(json_object_get(report, "until"));
 	const char *as_of = get_text(report, "as_of");
 	bool missing = json_array_size(json_object_get(report, "missing"));
+	bool unknown = !json_array_size(json_object_get(report, "timeline")) &&
+		       !json_array_size(json_object_get(report, "outside_period")) &&
+		       !json_array_size(json_object_get(report, "devices"));
 	bool ended = until && strcmp(until, as_of) <= 0;
 
 	json_object_update_new(
@@ -220,10 +223,13 @@ static void add_summary(json_t *report)
 				     until && !ended ? ", which is before the requested end" : ""),
 			"summary",
 			json_sprintf("Messages of account %s in the period: %lld sent, %lld "
-				     "received.",
+				     "received.%s",
 				     get_text(report, "account"),
 				     json_integer_value(json_object_get(report, "sent")),
-				     json_integer_value(json_object_get(report, "received")))));
+				     json_integer_value(json_object_get(report, "received")),
+				     unknown ?
+					     " No record of the account was found; check its ID." :
+					     "")));
 }
 
 /* Verifies a bundle, saves it if --save is given, and prints its report. */

@@ -10,6 +10,7 @@
 
 static const char *const not_attested[] = {
 	"Backups that were made earlier.",
+	"Copies that the provider of a bucket keeps or replicates, if the log is stored there.",
 	"Files that a node has set aside after a fault, or has kept from an unfinished transfer.",
 	"The disks of nodes that had stopped being replicas, and disk blocks that were freed.",
 	"Copies from a cancelled slot move, on replicas that this audit has not read.",
@@ -58,9 +59,9 @@ static json_t *describe_destruction(const struct erasure_status *s, const char *
 			buf_printf(&nodes, "%snode %u", i ? ", " : "", part->nodes[i]);
 		add_sentence(
 			list,
-			"By %s, every replica of shard %u (%.*s) had signed that its log files and "
-			"its journal no longer contain the content of any message in the account's "
-			"inbox.",
+			"By %s, every replica of shard %u (%.*s) had signed that its log files, "
+			"including any in a bucket, and its journal no longer contain the content "
+			"of any message in the account's inbox.",
 			format_time(time, part->attested_s), part->shard, (int)nodes.len,
 			(const char *)nodes.data);
 		buf_release(&nodes);

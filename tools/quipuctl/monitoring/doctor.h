@@ -80,6 +80,7 @@ bool doctor_is_isolated(const struct doctor_membership *members, const struct do
 /* Check push notifications, media storage and checkpoints. Called by doctor_run_checks(). */
 void doctor_check_push(struct doctor *d);
 void doctor_check_media(struct doctor *d);
+void doctor_check_tier(struct doctor *d);
 void doctor_check_audit(struct doctor *d);
 
 /* Checks the placement of the replicas. Called by doctor_run_checks(). */

@@ -611,5 +611,6 @@ void doctor_run_checks(struct doctor *d)
 	check_backup(d);
 	doctor_check_push(d);
 	doctor_check_media(d);
+	doctor_check_tier(d);
 	doctor_check_audit(d);
 }

@@ -1,4 +1,5 @@
-/* The checks of quipuctl doctor for push notifications, media storage and signed checkpoints. */
+/* The checks of quipuctl doctor for push notifications, media, tiered storage and signed
+ * checkpoints. */
 #include "base/server/conf.h"
 #include "tools/quipuctl/common/ctl.h"
 #include "tools/quipuctl/monitoring/doctor.h"
@@ -12,7 +13,8 @@
 #define CHECKPOINT_LAG_WARN 30	    /* intervals for which a record may stay unsigned */
 #define WITNESS_LAG_WARN 3	    /* intervals for which it may then lack witnesses */
 #define ABANDONED_WARN 100	    /* across all shards; a few are normal when users leave */
-#define MISSED_SCANS_WARN 3	    /* scan intervals without a completed orphan scan */
+#define TIER_FAILING_WARN_S 60
+#define MISSED_SCANS_WARN 3 /* scan intervals without a completed orphan scan */
 
 static uint64_t count_abandoned(const struct doctor_node *nd)
 {
@@ -64,6 +66,26 @@ void doctor_check_push(struct doctor *d)
 			doctor_report(d, DOCTOR_PUSH, DOCTOR_WARN, "cluster",
 				      "notifications to %" PRIu64 " devices were abandoned",
 				      count_abandoned(nd));
+	}
+}
+
+void doctor_check_tier(struct doctor *d)
+{
+	char name[24];
+
+	for (struct doctor_node *nd = d->node; nd < d->node + d->n; nd++) {
+		const json_t *stats = json_object_get(nd->stats, "stats");
+		uint64_t missing = ctl_uint(stats, "tier_missing_objects");
+		uint64_t failing_s = ctl_uint(stats, "tier_failing_seconds");
+
+		if (missing)
+			doctor_report(d, DOCTOR_TIER, DOCTOR_ERROR, doctor_node_name(nd, name),
+				      "%" PRIu64 " objects in tier.location are missing or damaged",
+				      missing);
+		else if (failing_s > TIER_FAILING_WARN_S)
+			doctor_report(d, DOCTOR_TIER, DOCTOR_WARN, doctor_node_name(nd, name),
+				      "tiered storage has been failing for %" PRIu64 " s",
+				      failing_s);
 	}
 }
 
