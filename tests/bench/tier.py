@@ -49,7 +49,9 @@ def cluster_with(case, settings=""):
         shutil.rmtree(directory)
 
 
-def soak(minutes):
+def soak(options):
+    minutes = make_parser("tier-soak", __doc__,
+                          minutes=(30, "duration")).parse_args(options).minutes
     with cluster_with("tiered") as cluster, background(
             *cluster.command("publish", "-q", "-n", 4096, "-b", 256, "--rate", SOAK_RATE,
                              "-t", 120 * minutes), stdout=subprocess.DEVNULL) as publisher:
@@ -95,15 +97,12 @@ def measure(case, seconds):
 
 def main(options):
     args = make_parser("tier", __doc__, seconds=(30, "duration of each run of publish"),
-                       rounds=(3, "runs of each case"),
-                       minutes=(30, "duration of the soak; 0 omits it")).parse_args(options)
+                       rounds=(3, "runs of each case")).parse_args(options)
     results = Results(f"{DIR}.tier.jsonl")
     for _, case in interleave(["local", "tiered"], args.rounds):
         results.add(case=case, **measure(case, args.seconds))
-    for case in ("local", "tiered") if args.rounds else ():
+    for case in "local", "tiered":
         print_report(f"tier: {case}", acks_per_s=results.median_and_range("acks", case=case),
                      replay_records_per_s=results.median_and_range("replay", case=case),
                      ack_p99_us=results.median_and_range("p99", case=case),
                      ack_p99_with_replay_us=results.median_and_range("replay_p99", case=case))
-    if args.minutes:
-        soak(args.minutes)

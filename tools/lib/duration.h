@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#define DURATION_MAX_S (520ull * 7 * 86400) /* ten years */
+#define DURATION_MAX_S (3660ull * 86400) /* ten years, with their leap days */
 
 /* Parses a duration from 1 s to DURATION_MAX_S. Returns false if it is malformed or out of
  * range. */
