@@ -82,6 +82,7 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 		break;
 	case RETAIN_SUMMARIES:
 		buf_varint(out, r->end);
+		buf_varint(out, r->epoch);
 		buf_lv(out, r->bytes, r->bytes_len);
 		break;
 	case RETAIN_TTL:
@@ -183,6 +184,7 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 		break;
 	case RETAIN_SUMMARIES:
 		r->end = cursor_varint_max(in, U53_MAX);
+		r->epoch = cursor_varint_max(in, U53_MAX);
 		r->bytes = cursor_lv(in, RETAIN_SUMMARIES_MAX, &n);
 		break;
 	case RETAIN_TTL:

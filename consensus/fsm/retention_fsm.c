@@ -68,6 +68,8 @@ static int apply_summaries(struct fsm *m, const struct cmd_retain *c)
 {
 	struct cursor in = cursor_of(c->bytes, c->bytes_len);
 
+	if (c->epoch != get_progress(m).epoch)
+		return FSM_OBSOLETE;
 	if (c->end > store_meta(m->store)->next_offset)
 		return FSM_BAD_REQUEST;
 	while (cursor_left(&in))

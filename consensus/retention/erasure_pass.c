@@ -51,6 +51,12 @@ void erasure_pass_keep(struct erasure_pass *p, uint64_t key, uint64_t held_key)
 		erasure->held_key = held_key;
 }
 
+void erasure_pass_block_all(struct erasure_pass *p)
+{
+	for (unsigned i = 0; i < p->n; i++)
+		p->any_blocked = p->blocked[i] = true;
+}
+
 const struct erasure *erasure_pass_next_outcome(struct erasure_pass *p)
 {
 	while (p->n_reported < p->n && p->blocked[p->n_reported])

@@ -26,6 +26,9 @@ struct erasure_pass *erasure_pass_begin(struct fsm *m, uint64_t *first_key);
  * reason if that is 0. The erasure is then deferred, or left to a later pass. */
 void erasure_pass_keep(struct erasure_pass *p, uint64_t key, uint64_t held_key);
 
+/* Reports a segment that cannot be read. The pass has the others compacted, but commits nothing. */
+void erasure_pass_block_all(struct erasure_pass *p);
+
 /* Returns the next outcome to propose after the scans, or NULL at the end. */
 const struct erasure *erasure_pass_next_outcome(struct erasure_pass *p);
 

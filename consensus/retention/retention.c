@@ -667,9 +667,8 @@ static void use_remote_scan(struct shard *s, struct remote_scan *remote)
 	struct store_segment seg;
 
 	rs->next_ms = 0;
-	/* The other segments are compacted, although no erasure can be committed. */
-	for (unsigned i = 0; remote->status && in_pass && i < rs->pass->n; i++)
-		erasure_pass_keep(rs->pass, rs->pass->erasures[i].key, 0);
+	if (remote->status && in_pass)
+		erasure_pass_block_all(rs->pass);
 	remote->skipped |= remote->status != 0;
 	if (remote->skipped && in_pass)
 		rs->pass->next = max_u64(rs->pass->next, remote->object.end);
@@ -739,13 +738,18 @@ static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 /* Starts the next step of the erasure pass. Returns false if it has to wait. */
 static bool advance_pass(struct node *n, struct shard *s, uint64_t now_ms)
 {
-	const struct erasure_pass *pass = shard_state(s)->pass;
+	struct erasure_pass *pass = shard_state(s)->pass;
 	struct store_segment seg = { 0 };
 
 	for (uint32_t i = 0; i < store_segments(shard_store(s)); i++) {
 		store_segment_info(shard_store(s), i, &seg);
 		if (seg.end <= pass->next || seg.base >= pass->end)
 			continue;
+		if (seg.remote && seg.target_generation > seg.generation &&
+		    seg.end <= tier_postponed_end(n, s->id)) {
+			erasure_pass_block_all(pass);
+			continue;
+		}
 		if (!seg.durable)
 			checkpoint_request(s, store_meta(shard_store(s))->applied_index);
 		if (!seg.durable || seg.target_generation > seg.generation)

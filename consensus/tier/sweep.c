@@ -68,8 +68,7 @@ static int on_listed(void *arg, const char *file, struct err *e)
 			       sizeof number)) {
 		buf_printf(&s->to_delete, "%s/%s", s->directory, file);
 		buf_u8(&s->to_delete, 0);
-	} else if (number &&
-		   (number < s->state.number || (number > s->state.number && s->is_current))) {
+	} else if (number && number != s->state.number) {
 		s->foreign = number;
 	}
 	return 0;
@@ -87,8 +86,10 @@ static void read_samples(struct sweep *s, struct bucket *b)
 
 		if (entry->found &&
 		    (tier_get_block(b, o, o->n_blocks - 1, &block, &e) == ERR_CHECKSUM ||
-		     tier_get_block(b, o, other, &block, &e) == ERR_CHECKSUM))
+		     tier_get_block(b, o, other, &block, &e) == ERR_CHECKSUM)) {
 			entry->found = false;
+			s->has_damaged_sample = true;
+		}
 	}
 	buf_release(&block);
 }
@@ -121,6 +122,9 @@ int sweep_run(struct sweep *s, struct bucket *b, struct err *e)
 	s->listed = true;
 	if (s->is_current)
 		read_samples(s, b);
+	if (s->foreign > s->state.number && !s->is_current)
+		return err_set(e, ERR_AGAIN, "%s has an object that this replica does not know yet",
+			       s->directory);
 	if (s->foreign)
 		return err_set(e, ERR_EXISTS,
 			       "cannot delete obsolete objects: %s/%016" PRIx64

@@ -24,15 +24,16 @@ struct sweep {
 	struct buf obsolete;  /* See store_list_obsolete(). */
 	struct buf to_delete; /* NUL-terminated names */
 	uint64_t foreign;     /* The number of a file from another history, or 0. */
-	bool listed;	      /* sweep_report_missing() has a result. */
+	bool has_damaged_sample;
+	bool listed; /* sweep_report_missing() has a result. */
 };
 
 /* Copies what the sweep needs from the state. Fails like row_walk(). */
 int sweep_prepare(struct sweep *s, struct store *store, struct err *e);
 
 /* Blocks, and may run on any thread. Returns 0 if no obsolete file remains, ERR_EXISTS for a file
- * from another history, ERR_NOT_FOUND if the directory has none of the objects, or the bucket's
- * error. */
+ * from another history, ERR_AGAIN if the replica may be lagging, ERR_NOT_FOUND if the directory has
+ * none of the objects, or the bucket's error. */
 int sweep_run(struct sweep *s, struct bucket *b, struct err *e);
 
 /* Logs and counts the objects that were missing or damaged, and that the state still lists. */

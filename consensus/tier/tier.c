@@ -65,8 +65,10 @@ struct tier_shard {
 	uint64_t n_sampled; /* see sweep.first_sample */
 	uint64_t swept_ms, swept_garbage;
 	uint64_t wanted_end, swept_end; /* arguments of tier_deletions_done() */
-	bool sees_objects;  /* this node has found or stored one of the listed objects */
-	uint64_t n_missing; /* objects that the latest sweep did not find */
+	bool sees_objects; /* this node has found or stored one of the listed objects */
+	uint64_t postponed_end, postponed_ms; /* see tier_postponed_end(), and since when */
+	uint64_t unreadable; /* the number of an object that could not be evicted */
+	uint64_t n_missing;  /* objects that the latest sweep did not find */
 };
 
 struct tier {
@@ -102,6 +104,14 @@ uint64_t tier_cutoff_ms(const struct node *n)
 	uint64_t now_ms = clock_expiry_ms(node_env(n)->clock);
 
 	return writer_of(tier_of(n)) ? now_ms - min_u64(now_ms, node_config(n)->tier.age_ms) : 0;
+}
+
+uint64_t tier_postponed_end(const struct node *n, uint32_t shard)
+{
+	const struct tier_shard *ts = &tier_of(n)->shards[shard];
+	uint64_t delay_ms = SWEEP_PERIODS * node_config(n)->retention.period_ms;
+
+	return node_now_ms(n) - ts->postponed_ms < delay_ms ? ts->postponed_end : 0;
 }
 
 /* ---- Failures ---------------------------------------------------------------------------- */
@@ -272,6 +282,11 @@ static bool is_open(struct store *store, const struct tier_object *o)
 	return state.open_kind == o->kind && state.open_base == o->base;
 }
 
+static bool is_lost(int status)
+{
+	return status == ERR_NOT_FOUND || status == ERR_CHECKSUM;
+}
+
 static void on_uploaded(struct disk_work *w)
 {
 	struct tier *t = w->arg;
@@ -287,6 +302,10 @@ static void on_uploaded(struct disk_work *w)
 	if (!job->status) {
 		propose(t, RETAIN_UPLOADED, on_committed);
 		return;
+	}
+	if (job->compaction && !job->object.n_blocks && is_lost(job->status)) {
+		t->shards[job->shard].postponed_end = job->object.end;
+		t->shards[job->shard].postponed_ms = node_now_ms(t->node);
 	}
 	if (job->status == ERR_FORMAT)
 		store_rewrite_index(store, job->object.base, &job->err);
@@ -332,8 +351,14 @@ static bool start_upload(struct tier *t, struct shard *s)
 	struct tier_object o;
 
 	if (s->role != RAFT_GROUP_LEADER || disk_monitor_shard_level(s) >= PRESSURE_READONLY ||
-	    !uses_right_bucket(t, store, s->id) ||
-	    !store_next_upload(store, tier_cutoff_ms(t->node), &o))
+	    !uses_right_bucket(t, store, s->id))
+		return false;
+	/* The files that could not be evicted can replace their object. */
+	if (store_next_eviction(store, &o) && o.number == t->shards[s->id].unreadable &&
+	    o.generation == store_target_generation(store, o.base))
+		o.n_blocks = 0;
+	else if (!store_next_upload(store, tier_cutoff_ms(t->node),
+				    tier_postponed_end(t->node, s->id), &o))
 		return false;
 	new_job(t, s, JOB_UPLOAD)->object = o;
 	propose(t, RETAIN_UPLOAD, on_numbered);
@@ -361,6 +386,8 @@ static void on_probed(struct disk_work *w)
 		return;
 	if (!job->status)
 		store_evict(store, &job->object);
+	else if (is_lost(job->status))
+		t->shards[job->shard].unreadable = job->object.number;
 	finish_job(t);
 }
 
@@ -399,7 +426,7 @@ static void on_swept(struct disk_work *w)
 	if (job->sweep.listed)
 		ts->n_missing = sweep_report_missing(&job->sweep, store);
 	/* A damaged object stays in the sample, so that its alert lasts. */
-	if (job->sweep.listed && !ts->n_missing)
+	if (job->sweep.listed && !job->sweep.has_damaged_sample)
 		ts->n_sampled += SWEEP_SAMPLES;
 	if (!job->status) {
 		ts->swept_ms = node_now_ms(t->node);

@@ -12,7 +12,7 @@
 
 #include "consensus/runtime/subsystem.h"
 
-#define TIER_MIN_BLOCK_BYTES (256u << 10) /* of a server; simulations vary it */
+#define TIER_MIN_BLOCK_BYTES (1u << 20) /* of a server; simulations vary it */
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct tier *tier_create(struct node *n);
@@ -27,6 +27,10 @@ uint64_t tier_cutoff_ms(const struct node *n);
 /* Like store_deletions_done(), but also requires that the obsolete objects are gone. Starts a sweep
  * to establish that, so the caller must ask again. The local replica must be healthy. */
 bool tier_deletions_done(struct node *n, uint32_t shard, uint64_t end);
+
+/* Returns the offset before which this leader has postponed the compaction of remote segments,
+ * because an object is lost or damaged. */
+uint64_t tier_postponed_end(const struct node *n, uint32_t shard);
 
 /* Reports the outcome of a read from the bucket. `error` is NULL on success. */
 enum tier_activity { TIER_READING, TIER_SCANNING, TIER_ACTIVITIES };

@@ -281,14 +281,15 @@ static bool next_tile_upload(struct store *s, uint64_t before_ms, struct tier_ob
 	return out->end <= s->meta.next_offset && out->time_ms < before_ms;
 }
 
-bool store_next_upload(struct store *s, uint64_t before_ms, struct tier_object *out)
+bool store_next_upload(struct store *s, uint64_t before_ms, uint64_t remote_from,
+		       struct tier_object *out)
 {
 	uint64_t cold_end = store_tier_state(s).cold_end;
 
 	for (const struct segment *seg = s->segs; seg < s->segs + s->n_segs; seg++) {
 		if (seg->end > cold_end)
 			break;
-		if (!needs_upload(s, seg))
+		if (!needs_upload(s, seg) || (seg->remote && seg->base < remote_from))
 			continue;
 		*out = (struct tier_object){ .kind = TIER_SEGMENT,
 					     .base = seg->base,

@@ -71,9 +71,10 @@ void store_set_tier_home(struct store *s, uint64_t home);
 void store_set_tier_cache(struct store *s, struct tier_cache *cache);
 
 /* Describes the next object to upload: a cold segment whose object is missing or not compacted, or
- * else a tile whose last record precedes the Unix time before_ms. Returns false if there is
- * none. */
-bool store_next_upload(struct store *s, uint64_t before_ms, struct tier_object *out);
+ * else a tile whose last record precedes the Unix time before_ms. Remote segments before offset
+ * remote_from are skipped. Returns false if there is none. */
+bool store_next_upload(struct store *s, uint64_t before_ms, uint64_t remote_from,
+		       struct tier_object *out);
 
 /* Appends the content of a tile that has not been committed. Pruned hashes are zero. */
 void store_read_tile(struct store *s, const struct tier_object *o, struct buf *out);

@@ -371,7 +371,7 @@ static void on_timer(struct kafka_request *r)
 		if (!p->call || now_ms - p->read_ms < FETCH_COLD_WAIT_MS / 2 || !is_cold(p))
 			continue;
 		end_read(p, 0);
-		f->skips_cold = true;
+		f->skips_cold = f->expired = true;
 	}
 	set_timer(f, now_ms);
 	advance(f);

@@ -97,7 +97,7 @@ static bool upload(struct fixture *fx, struct tier_object *o)
 	struct err e;
 	int rv;
 
-	if (!store_next_upload(fx->s, UINT64_MAX, o))
+	if (!store_next_upload(fx->s, UINT64_MAX, 0, o))
 		return false;
 	assert_true(store_begin_upload(fx->s, o, 0, 42));
 	o->number = store_tier_state(fx->s).number;

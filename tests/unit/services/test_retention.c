@@ -151,6 +151,9 @@ static void test_retry_after_trim_gets_the_original_ack(void **state)
 	dedupe_result_put(&b, &rc);
 	keep = SYSTEM_CMD(RETAIN, .retain = { RETAIN_SUMMARIES, .end = n, .bytes = b.data,
 					      .bytes_len = (uint32_t)b.len });
+	assert_int_equal(
+		apply_status(SYSTEM_CMD(RETAIN, .retain = { RETAIN_SUMMARIES, .epoch = 99 })),
+		FSM_OBSOLETE);
 	assert_int_equal(apply_status(keep), ST_OK);
 	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n)), ST_OK);
 	checkpoint();

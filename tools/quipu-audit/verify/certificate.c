@@ -86,8 +86,10 @@ static json_t *describe_remains(const struct audit_result *result)
 		     "inboxes and in groups: %" PRIu64 ".",
 		     result->sent_payloads);
 	add_sentence(list, "Retention deletes both, unless a legal hold keeps them.");
-	add_sentence(list, "The account's ID stays in the records of this erasure, of holds and of "
-			   "operators' actions, and its public keys in the key transparency log.");
+	add_sentence(list,
+		     "The account's ID stays in the records of this erasure, of holds and of "
+		     "operators' actions, and in the lists of former members of its groups. Its "
+		     "public keys stay in the key transparency log.");
 	return list;
 }
 

@@ -28,7 +28,6 @@ struct shard_progress {
 struct erasures {
 	uint64_t deadline_ms;
 	bool knows_holds;
-	uint64_t released_ms;	       /* of the latest release of any hold */
 	struct map payloads;	       /* key -> count */
 	struct map payloads_by_sender; /* pair_key() -> count, at least for held senders */
 	struct map holds;	       /* account -> struct held_account */
@@ -99,7 +98,7 @@ static void add_hold(struct erasures *x, const struct record *r)
 		held->n_holds++;
 	} else if (held->n_holds) {
 		held->n_holds--;
-		x->released_ms = held->released_ms = r->time_ms;
+		held->released_ms = r->time_ms;
 	}
 }
 
@@ -226,7 +225,7 @@ void erasures_count_payload(struct erasures *x, uint32_t shard, const struct rec
 		return;
 	increment(&x->payloads, r->key);
 	/* The holds are known only at the end of shard 0. */
-	if (shard == 0 || is_held(x, r->sender))
+	if (shard == 0 || map_get(&x->holds, r->sender))
 		increment(&x->payloads_by_sender, pair_key(r->key, r->sender));
 }
 
@@ -269,6 +268,19 @@ static bool are_all_held(const struct erasures *x, const struct erasure_status *
 	return held >= s->payloads;
 }
 
+/* Returns when the latest hold ended that had kept some of the payloads in an inbox. */
+static uint64_t latest_release_ms(const struct erasures *x, uint64_t account)
+{
+	uint64_t latest_ms = 0;
+
+	MAP_FOREACH(slot, &x->holds)
+		if (slot->key == account ||
+		    map_get(&x->payloads_by_sender, pair_key(account, slot->key)))
+			latest_ms = max_u64(latest_ms,
+					    ((const struct held_account *)slot->val)->released_ms);
+	return latest_ms;
+}
+
 static struct erasure_status get_status(const struct erasures *x, uint64_t account,
 					const struct erasure_part *parts, uint64_t now_ms)
 {
@@ -288,9 +300,8 @@ static struct erasure_status get_status(const struct erasures *x, uint64_t accou
 		else
 			unfinished |= part->step != PART_ATTESTED;
 	}
-	/* The release of any hold can have made payloads due. */
-	if (s.held_by)
-		due_from_ms = max_u64(due_from_ms, x->released_ms);
+	if (s.held_by && !unfinished)
+		due_from_ms = max_u64(due_from_ms, latest_release_ms(x, account));
 	if (unfinished || (s.payloads && !(s.held_by && are_all_held(x, &s))))
 		s.state = now_ms > due_from_ms + x->deadline_ms ? ERASURE_OVERDUE :
 								  ERASURE_IN_PROGRESS;
