@@ -314,7 +314,9 @@ class Forger:
 def test_only_a_hold_on_the_sender_justifies_a_remaining_payload(work_dir):
     with running(work_dir / "data", [*SETTINGS, "shards.count=1", "retain.period=24h"]) as node:
         auditor = Auditor(node, work_dir)
-        (erased,), (other,), (held,) = new_accounts(node, 3)
+        (erased,), (other,), (held,), (unrelated,) = new_accounts(node, 4)
+        for on in True, False:
+            node.admin("account-hold", account=hex_id(unrelated), on=on)
         send(node, held, [(erased.account, b"kept")])
         ack, = send(node, other, [(erased.account, b"not kept")])
         node.admin("account-hold", account=hex_id(held), on=True)
@@ -322,6 +324,12 @@ def test_only_a_hold_on_the_sender_justifies_a_remaining_payload(work_dir):
         forger = Forger(node, auditor)
     records = forger.log.records
     forger.append(ERASE_DEFERRED, key=erased.account, sender=held.account)
+    assert forger.verify(NOT_ERASED)["erasures"][0]["state"] == "overdue"
+    # The recent release of an unrelated hold does not extend the deadline.
+    placed, released = (r for r in records if r.kind == HOLD and r.key == unrelated.account)
+    for change in placed, released:
+        forger.append(HOLD, key=change.key, payload=change.payload,
+                      time=change.time + 7 * 86400_000 - 600_000)
     assert forger.verify(NOT_ERASED)["erasures"][0]["state"] == "overdue"
     records[ack["offset"]] = records[ack["offset"]].redacted()
     assert forger.verify(VERIFIED)["erasures"][0]["state"] == "deferred"

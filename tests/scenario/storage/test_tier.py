@@ -212,6 +212,45 @@ def test_lost_and_undeletable_objects_stop_no_other_work(node, bucket):
           "the metrics")
 
 
+def test_object_that_is_lost_before_its_compaction_blocks_no_later_upload(node, bucket):
+    (alice,), (bob,), (erased,) = new_accounts(node, 3)
+    secret, = fill(node, alice, erased, 1)
+    await_tiered(bucket, [node], secret)
+    await_tiered(bucket, [node], *fill(node, alice, bob, 1))
+    shutil.rmtree(node.data / "tier", ignore_errors=True)
+    (node.data / "tier").touch()    # a compaction needs this scratch directory
+    node.admin("account-erase", account=hex_id(erased))
+    node.process.wait_line("event=tier_failed activity=write")
+    for path in objects(bucket):
+        if secret in path.read_bytes():
+            path.unlink()
+    (node.data / "tier").unlink()
+    await_tiered(bucket, [node], *fill(node, alice, bob, 1))
+
+
+def test_leader_with_local_files_replaces_a_lost_object(bucket):
+    settings = [*TIERED, f"tier.location={bucket}", "placement.automatic=no"]
+    with Cluster(shards=1, settings=settings) as cluster:
+        cluster.transfer(0, 1)
+        node, late = cluster.nodes[1], cluster.nodes[3]
+        (alice,), (bob,) = new_accounts(node, 2)
+        bodies = fill(node, alice, bob, 1)
+        await_tiered(bucket, cluster.running(), *bodies)
+        away = bucket.rename(bucket.with_name("away"))
+        bodies += fill(node, alice, bob, 1)
+        until(lambda: on_disk(late, bodies[1]), "the segment")
+        late.stop()
+        away.rename(bucket)
+        await_tiered(bucket, cluster.running(), bodies[1])
+        for path in objects(bucket):
+            if bodies[1] in path.read_bytes():
+                path.unlink()
+        late.start()
+        cluster.transfer(0, 3)
+        await_tiered(bucket, cluster.running(), bodies[1])
+        assert inbox(node, bob) == bodies
+
+
 def test_kafka_fetch_serves_recent_records_while_the_bucket_is_down(work_dir, bucket):
     with running(work_dir / "data", [*TIERED, "shards.count=2", f"tier.location={bucket}",
                                      "kafka.listen=127.0.0.1:0"]) as node:
