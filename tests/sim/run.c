@@ -385,7 +385,9 @@ static bool repair_corrupt_node(struct run *r)
 		return false;
 	sn->corrupt = false;
 	r->coverage.seen[COVER_REPAIRED] += r->shards;
-	return step_until(r, converged, STUCK_US);
+	if (!step_until(r, converged, STUCK_US))
+		report_hang(r);
+	return true;
 }
 
 static void heal(struct run *r)

@@ -99,8 +99,11 @@ static bool replica_converged(struct run *r, struct node *n, uint32_t shard)
 
 	for (size_t i = 0; i < b->n; i++)
 		stored += is_in_shard(&b->objects[i], shard);
-	return stored == store_tier_state(store).n_objects && !store_next_eviction(store, &o) &&
-	       !store_next_upload(store, now_ms, 0, &o);
+	if (stored != store_tier_state(store).n_objects || store_next_eviction(store, &o))
+		return false;
+	/* Until the first tile is uploaded, its size depends on the leader's settings. */
+	return !store_next_upload(store, now_ms, 0, &o) ||
+	       (o.kind == TIER_TILE && !store_tier_state(store).tile && !node_leads(n, shard));
 }
 
 bool tier_workload_converged(struct run *r)
