@@ -4,6 +4,7 @@
  * it stops, and the shard may have changed in any way when it ends. */
 #include "consensus/tier/tier.h"
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "base/minmax.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
@@ -211,6 +212,7 @@ static struct job *new_job(struct tier *t, struct shard *s, enum job_kind kind)
 static void submit_job(struct tier *t, void (*run)(struct disk_work *w),
 		       void (*done)(struct disk_work *w))
 {
+	AN(t->job.bucket);
 	t->job.work = (struct disk_work){ .run = run, .done = done, .arg = t };
 	t->job.bucket->ops->work(t->job.bucket, &t->job.work);
 }

@@ -480,10 +480,12 @@ static enum kafka_error check_join(const struct kafka_group *group,
 {
 	size_t needed = sizeof *member + cursor_left(&join->protocols);
 	size_t held = member ? sizeof *member + member->protocols.len : 0;
+	enum kafka_error error = join->member_id.len ? check_identity(member, join->member_id) :
+						       KAFKA_NONE;
 	char protocol[GROUP_STRING_SIZE];
 
-	if (join->member_id.len && check_identity(member, join->member_id))
-		return check_identity(member, join->member_id);
+	if (error)
+		return error;
 	if (!join->protocol_type.len ||
 	    (group->n_members && !kafka_str_is(join->protocol_type, group->protocol_type)) ||
 	    !select_protocol(group, join->protocols, member, protocol))

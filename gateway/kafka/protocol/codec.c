@@ -77,6 +77,7 @@ static int64_t get_int(struct cursor *in, size_t size)
 {
 	uint64_t v = 0;
 
+	AN(size >= 1 && size <= sizeof v);
 	cursor_copy(in, &v, size);
 	return (int64_t)__builtin_bswap64(v) >> (64 - 8 * size);
 }
