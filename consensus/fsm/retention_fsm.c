@@ -1,6 +1,6 @@
 /* Applies retention commands on every replica.
  *
- * This code reads no segment. It trusts the leader's scan (retention.c), provided that the
+ * This code reads no segment. It trusts the leader's scan (consensus/retention/scan.h), provided that the
  * retention policy has not changed since the scan began. */
 #include "consensus/fsm/fsm_impl.h"
 #include "consensus/fsm/transfer.h"

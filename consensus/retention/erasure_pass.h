@@ -1,7 +1,7 @@
 /* One pass of a shard's leader over all segments, for a batch of erasures
  * (consensus/fsm/erasure.h).
  *
- * The segment scan (retention.c) visits the segments in order, and reports each payload that it
+ * The segment scan (scan.h) visits the segments in order, and reports each payload that it
  * cannot have deleted. A pass has no durable state: the next leader starts another one. */
 #ifndef QUIPU_CONSENSUS_RETENTION_ERASURE_PASS_H
 #define QUIPU_CONSENSUS_RETENTION_ERASURE_PASS_H

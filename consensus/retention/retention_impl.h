@@ -1,4 +1,4 @@
-/* State shared by the segment scan (retention.c) and compaction (compaction.c). */
+/* State shared by the scheduler (retention.c), the segment scan (scan.c) and compaction (compaction.c). */
 #ifndef QUIPU_CONSENSUS_RETENTION_RETENTION_IMPL_H
 #define QUIPU_CONSENSUS_RETENTION_RETENTION_IMPL_H
 
@@ -47,6 +47,14 @@ static inline struct retention *retention_of(const struct node *n)
 {
 	return node_modules(n)->retention;
 }
+
+static inline struct retention_shard *retention_shard_of(const struct shard *s)
+{
+	return &retention_of(s->node)->shards[s->id];
+}
+
+/* Ends the shard's erasure pass, if there is one. */
+void retention_drop_pass(struct retention_shard *rs);
 
 #define RETAIN_SLICE (512u << 10) /* bytes per job of the helper thread */
 /* Takes `bytes` from the I/O budget. Returns false if not enough is available. */
