@@ -87,18 +87,21 @@ static void use_remote_scan(struct shard *s, struct remote_scan *remote)
 	struct store_segment seg;
 
 	rs->next_ms = 0;
-	if (remote->status && in_pass)
-		erasure_pass_block_all(rs->pass);
-	remote->skipped |= remote->status != 0;
-	if (remote->skipped && in_pass)
-		rs->pass->next = max_u64(rs->pass->next, remote->object.end);
-	for (uint32_t i = 0; !remote->skipped && i < store_segments(shard_store(s)); i++) {
+	if (remote->keys && (remote->status || remote->skipped)) {
+		if (in_pass && remote->status)
+			erasure_pass_block_all(rs->pass);
+		if (in_pass)
+			rs->pass->next = max_u64(rs->pass->next, remote->object.end);
+		return;
+	}
+	for (uint32_t i = 0; i < store_segments(shard_store(s)); i++) {
 		store_segment_info(shard_store(s), i, &seg);
-		if (seg.base != remote->object.base ||
-		    seg.generation != remote->object.generation ||
-		    seg.target_generation > seg.generation)
+		if (seg.base != remote->object.base || seg.generation != remote->object.generation)
 			continue;
-		retention_scan_remote(s, i, in_pass, &remote->summaries);
+		if (remote->status)
+			retention_scan_lost(s, i);
+		else if (!in_pass || seg.target_generation <= seg.generation)
+			retention_scan_remote(s, i, in_pass, &remote->summaries);
 		return;
 	}
 }
@@ -109,8 +112,7 @@ static void finish_remote_scan(struct node *n, uint64_t now_ms)
 	struct shard *s = node_shard(n, remote->shard);
 
 	retention_of(n)->remote = NULL;
-	if (remote->status &&
-	    !(remote->keys && (remote->status == ERR_NOT_FOUND || remote->status == ERR_CHECKSUM)))
+	if (remote->status && !tier_is_lost(remote->status))
 		retention_shard_of(s)->next_ms = now_ms + retention_of(n)->cfg.period_ms;
 	else if (shard_is_healthy(s) && s->role == RAFT_GROUP_LEADER &&
 		 s->term == retention_shard_of(s)->term)
@@ -189,9 +191,9 @@ static bool may_change(struct shard *s, const struct store_segment *seg)
 	       clock_expiry_ms(node_env(s->node)->clock);
 }
 
-/* A segment is due when its backoff has expired and no compaction of it is pending. A dead
- * segment that has become the oldest, in the log or in the inboxes, is due immediately, because
- * it blocks all later ones. */
+/* A segment is due when its backoff has expired and no compaction of it is pending. (That of a lost
+ * object stays pending.) A dead segment that has become the oldest, in the log or in the inboxes,
+ * is due immediately, because it blocks all later ones. */
 static bool is_scan_due(struct shard *s, const struct store_segment *seg, bool first,
 			uint64_t now_ms)
 {
@@ -204,7 +206,7 @@ static bool is_scan_due(struct shard *s, const struct store_segment *seg, bool f
 	m = scan_schedule_get(retention_shard_of(s), seg->base);
 	return (m->dead && !transfer_is_copying(shard_fsm(s)) &&
 		((first && !m->kept) || segment_starts_inboxes(s, seg))) ||
-	       (seg->target_generation <= seg->generation && m->next_ms <= now_ms);
+	       ((seg->remote || seg->target_generation <= seg->generation) && m->next_ms <= now_ms);
 }
 
 /* Starts work on the shard's first due segment. Returns false if none is due. */

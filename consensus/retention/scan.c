@@ -223,6 +223,8 @@ static bool needs_summaries(const struct retention_scan *scan)
  * compacted once only held records keep their payloads. */
 static bool should_compact(const struct retention_scan *scan)
 {
+	if (scan->seg.target_generation > scan->seg.generation)
+		return false;
 	if (scan->erased || (scan->n_newly_dead && scan->live_bytes <= scan->held_bytes &&
 			     !scan->n_live && policy_held_keys(shard_fsm(scan->shard)).len))
 		return true;
@@ -595,6 +597,23 @@ void retention_scan_remote(struct shard *s, uint32_t i, bool in_pass, struct buf
 {
 	new_segment_scan(s, i, in_pass)->remote = *summaries;
 	*summaries = (struct buf)BUF_INIT;
+}
+
+/* Assumes the worst: that the last record has the longest TTL, and that any hold covers it. */
+void retention_scan_lost(struct shard *s, uint32_t i)
+{
+	struct retention_scan *scan = new_segment_scan(s, i, false);
+	struct record_summary last = { .offset = scan->seg.end - 1, .time_ms = scan->seg.time_ms };
+
+	scan->cmd.retain.newest_ms = last.time_ms;
+	if (last.time_ms + scan->ttl_ms > scan->expiry_ms) {
+		scan->n_live = 1;
+		scan->last_expiry_ms = last.time_ms + scan->ttl_ms;
+	} else if (!keep_for_readers(scan, &last)) {
+		scan->n_kept = policy_held_keys(shard_fsm(s)).len > 0;
+	}
+	scan->complete = true;
+	act_on_findings(scan, node_now_ms(s->node));
 }
 
 void retention_scan_roll(struct shard *s, const struct store_segment *seg)

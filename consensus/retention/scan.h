@@ -12,6 +12,10 @@
 void retention_scan_local(struct shard *s, uint32_t i, bool in_pass);
 void retention_scan_remote(struct shard *s, uint32_t i, bool in_pass, struct buf *summaries);
 
+/* Classifies a remote segment by its age alone, because its object is lost or damaged. The devices
+ * that wait for it would otherwise wait forever, as would the trims of all later segments. */
+void retention_scan_lost(struct shard *s, uint32_t i);
+
 /* Start a scan that reads nothing. It proposes to seal the open segment `seg`, or proposes the
  * outcomes of the erasure pass. */
 void retention_scan_roll(struct shard *s, const struct store_segment *seg);

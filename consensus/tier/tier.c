@@ -284,11 +284,6 @@ static bool is_open(struct store *store, const struct tier_object *o)
 	return state.open_kind == o->kind && state.open_base == o->base;
 }
 
-static bool is_lost(int status)
-{
-	return status == ERR_NOT_FOUND || status == ERR_CHECKSUM;
-}
-
 static void on_uploaded(struct disk_work *w)
 {
 	struct tier *t = w->arg;
@@ -305,7 +300,7 @@ static void on_uploaded(struct disk_work *w)
 		propose(t, RETAIN_UPLOADED, on_committed);
 		return;
 	}
-	if (job->compaction && !job->object.n_blocks && is_lost(job->status)) {
+	if (job->compaction && !job->object.n_blocks && tier_is_lost(job->status)) {
 		t->shards[job->shard].postponed_end = job->object.end;
 		t->shards[job->shard].postponed_ms = node_now_ms(t->node);
 	}
@@ -388,7 +383,7 @@ static void on_probed(struct disk_work *w)
 		return;
 	if (!job->status)
 		store_evict(store, &job->object);
-	else if (is_lost(job->status))
+	else if (tier_is_lost(job->status))
 		t->shards[job->shard].unreadable = job->object.number;
 	finish_job(t);
 }

@@ -46,6 +46,12 @@ size_t tier_block_bytes(const struct tier_object *o, uint32_t block);
 int tier_verify_block(const struct tier_object *o, uint32_t block, struct bytes content,
 		      struct err *e);
 
+/* Returns true if a read failed because the object is missing or damaged, and not the bucket. */
+static inline bool tier_is_lost(int status)
+{
+	return status == ERR_NOT_FOUND || status == ERR_CHECKSUM;
+}
+
 /* The remaining functions block. */
 
 /* Replaces `out` with a block. Returns 0, ERR_CHECKSUM or the bucket's error. */

@@ -228,6 +228,39 @@ def test_object_that_is_lost_before_its_compaction_blocks_no_later_upload(node, 
     await_tiered(bucket, [node], *fill(node, alice, bob, 1))
 
 
+def lose_object(node, bucket, body):
+    node.stop()     # empties the caches
+    lost, = (path for path in objects(bucket) if body in path.read_bytes())
+    lost.unlink()
+    node.start()
+    return int(node.process.wait_line(f"tier_object_missing object=\\S*{lost.name} .*end=(\\d+)")[1])
+
+
+def test_lost_segment_expires_and_is_trimmed_by_its_age(node, bucket):
+    (alice,), (bob,), (held,) = new_accounts(node, 3)
+    lost, = fill(node, alice, bob, 1)
+    await_tiered(bucket, [node], lost)
+    end = lose_object(node, bucket, lost)
+
+    def trimmed():
+        return node.admin("retention")["shards"][0]["oldest"]
+
+    def oldest():
+        return node.admin("account", account=hex_id(bob))["oldest"]
+
+    node.process.wait_line("event=tier_failed activity=scan")
+    assert oldest() == 1
+    ctl(node, "account", "hold", hex_id(held), "on", "--name", "case")
+    node.admin("retention-minimum", seconds=0)
+    node.admin("retention-ttl", seconds=1)
+    until(lambda: oldest() == 2, "the expiry")
+    await_tiered(bucket, [node], *fill(node, alice, held, 1))
+    assert trimmed() < end
+    ctl(node, "account", "hold", hex_id(held), "off", "--name", "case")
+    until(lambda: trimmed() >= end, "the trim")
+    until(lambda: not metric(node, "tier_missing_objects"), "the metric")
+
+
 def test_leader_with_local_files_replaces_a_lost_object(bucket):
     settings = [*TIERED, f"tier.location={bucket}", "placement.automatic=no"]
     with Cluster(shards=1, settings=settings) as cluster:
