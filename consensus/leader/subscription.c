@@ -269,7 +269,7 @@ static int stream_admit(struct stream *st)
 	if (!fsm_key_readable(shard_fsm(st->shard), st->subscriber.key))
 		return ERR_MOVED;
 	buf_clear(&server_of(n)->start_data);
-	st->subscriber.yields |= (st->cold.attempts || st->cold.block_id) && is_overtaken(st);
+	st->subscriber.yields |= st->cold.attempts && is_overtaken(st);
 	cold_read_begin(&st->cold, shard_store(st->shard));
 	if (is_observer(st))
 		rv = admit_observer(n);

@@ -230,8 +230,7 @@ static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 	scan_schedules_trim(rs, store_trim_offset(shard_store(s)));
 	if (!rs->pass && now_ms >= rs->pass_ms)
 		rs->pass = erasure_pass_begin(m, &rs->pass_key);
-	if (maybe_roll(n, s, now_ms) ||
-	    (rs->pass && now_ms >= rs->pass_ms && advance_pass(n, s)))
+	if (maybe_roll(n, s, now_ms) || (rs->pass && now_ms >= rs->pass_ms && advance_pass(n, s)))
 		return true;
 	for (i = 0; i < count; i++) {
 		struct store_segment seg;

@@ -302,8 +302,8 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 	if (op == RETAIN_COLD) {
 		scan->cools = false;
 		if (scan->result)
-			retention_shard_of(scan->shard)->cool_ms = now_ms +
-							    retention_of(scan->node)->cfg.period_ms;
+			retention_shard_of(scan->shard)->cool_ms =
+				now_ms + retention_of(scan->node)->cfg.period_ms;
 	} else if (scan->result) {
 		/* The policy or the leader may have changed, so scan again. */
 		end_scan(scan, SCAN_RETRY_MS);
@@ -424,7 +424,8 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 		scan->live_bytes += record->content_bytes;
 		scan->needed_end = record->offset + 1;
 		if (scan->in_pass && record->n)
-			erasure_pass_keep(retention_shard_of(scan->shard)->pass, record->key, held_key);
+			erasure_pass_keep(retention_shard_of(scan->shard)->pass, record->key,
+					  held_key);
 		return;
 	}
 	/* System records (n == 0) document deletions, so they are never redacted. */

@@ -508,6 +508,21 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 	return 0;
 }
 
+int store_key_oldest_local(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest,
+			   struct err *e)
+{
+	struct tier_cache *cache = s->tier_cache;
+	int rv;
+
+	s->tier_cache = NULL;
+	rv = store_key_oldest(s, key, from, oldest, e);
+	s->tier_cache = cache;
+	if (rv != ERR_UNAVAILABLE)
+		return rv;
+	*oldest = 1;
+	return 0;
+}
+
 static int missing_record_error(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest,
 				struct err *e)
 {

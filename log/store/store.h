@@ -325,6 +325,11 @@ void store_start_key(struct store *s, uint64_t key, uint64_t first);
  * and otherwise to some number not greater than `from`. It is 1 if nothing was trimmed. */
 int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e);
 
+/* Like store_key_oldest(), but never waits for the bucket. *oldest is 1 if that would be necessary.
+ * The answer is exact after store_read_key() has returned ERR_TRUNCATED for the same `from`. */
+int store_key_oldest_local(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest,
+			   struct err *e);
+
 struct store_stats {
 	uint64_t segments, frames, records, raw_bytes;
 	uint64_t dirty_bytes, cached_rows;

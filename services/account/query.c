@@ -3,7 +3,6 @@
  * An inbox numbers its records from 1 (the field `n`). A device's cursor is the highest number that
  * it has acknowledged, and its epoch is a counter that changes when its tokens are revoked. */
 #include "consensus/fsm/restriction.h"
-#include "log/store/tier.h"
 #include "services/account/account_fsm.h"
 #include "services/account/fanout_queue.h"
 
@@ -52,10 +51,10 @@ OP_HANDLER(account_get)
 	res->shard = m->shard;
 	if (!status)
 		status = store_check(m->store, ctx->err);
-	/* Only a caller that is about to read the inbox may have to wait for the bucket. */
-	if (status || (!req->from && store_key_may_be_cold(m->store, req->account)))
+	if (status)
 		return status;
-	return store_key_oldest(m->store, req->account, from, &res->inbox_oldest, ctx->err);
+	/* A device must be able to connect and send while the bucket is down. */
+	return store_key_oldest_local(m->store, req->account, from, &res->inbox_oldest, ctx->err);
 }
 
 struct page {

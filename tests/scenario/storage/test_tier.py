@@ -167,6 +167,30 @@ def test_wrong_bytes_reach_no_reader_and_delay_no_other_account(node, bucket, wo
     assert bob.bodies() == bodies and "event=replica_faulty" not in node.process.log
 
 
+def test_device_with_a_remote_backlog_sends_while_the_bucket_is_down(node, bucket):
+    (alice,), (bob,), (carol,) = new_accounts(node, 3)
+    send(node, alice, [(bob.account, b"soon gone")], ttl=1)
+    until(lambda: node.admin("account", account=hex_id(bob))["oldest"] == 2, "the expiry")
+    bodies = fill(node, alice, bob)
+    await_tiered(bucket, [node], *bodies)
+    node.stop()
+    away = bucket.rename(bucket.with_name("away"))
+    node.start()
+
+    async def scenario():
+        assert "truncated" not in await bob.connect(node.address)
+        await bob.send(carol.account, b"live")
+        away.rename(bucket)
+        await bob.until(lambda: bob.closed)     # once the server has found the gap
+        assert (await bob.connect(node.address))["truncated"] == 2
+        bob.cursor = 1
+        await bob.wait_inbox(len(bodies))
+        await bob.close()
+
+    asyncio.run(scenario())
+    assert bob.bodies() == bodies and inbox(node, carol) == [b"live"]
+
+
 def test_missing_object_is_reported(node, bucket):
     (alice,), (bob,) = new_accounts(node, 2)
     await_tiered(bucket, [node], *fill(node, alice, bob, 1))
