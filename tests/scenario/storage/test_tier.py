@@ -272,7 +272,7 @@ def test_lost_segment_expires_and_is_trimmed_by_its_age(node, bucket):
     def oldest():
         return node.admin("account", account=hex_id(bob))["oldest"]
 
-    node.process.wait_line("event=tier_failed activity=scan")
+    until(lambda: metric(node, "tier_errors"), "a scan")
     assert oldest() == 1
     ctl(node, "account", "hold", hex_id(held), "on", "--name", "case")
     node.admin("retention-minimum", seconds=0)
