@@ -264,6 +264,7 @@ def test_lost_segment_expires_and_is_trimmed_by_its_age(node, bucket):
     (alice,), (bob,), (held,) = new_accounts(node, 3)
     lost, = fill(node, alice, bob, 1)
     await_tiered(bucket, [node], lost)
+    await_tiered(bucket, [node], *fill(node, alice, held, 1))
     end = lose_object(node, bucket, lost)
 
     def trimmed():
@@ -272,7 +273,7 @@ def test_lost_segment_expires_and_is_trimmed_by_its_age(node, bucket):
     def oldest():
         return node.admin("account", account=hex_id(bob))["oldest"]
 
-    until(lambda: metric(node, "tier_errors"), "a scan")
+    until(lambda: metric(node, "tier_errors") > 1, "two scans")
     assert oldest() == 1
     ctl(node, "account", "hold", hex_id(held), "on", "--name", "case")
     node.admin("retention-minimum", seconds=0)
