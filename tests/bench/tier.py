@@ -22,6 +22,8 @@ from minio import Minio  # noqa: E402
 # With these small sizes, disk usage reaches its steady state within minutes.
 SETTINGS = ("shards.count=8 store.segment_size=8MiB retain.period=1s retain.rate=64MiB tier.age=1s "
             "journal.file_size=8MiB journal.max=128MiB journal.queue=16MiB")
+# The directory shows the cost of tiering without that of a server on the same cores.
+CASES = ["local", "directory", "minio"]
 SOAK_RATE = 2000
 SAMPLES = 10
 
@@ -39,8 +41,10 @@ def cluster_with(case, settings=""):
     minio = Minio(directory).start()
     try:
         location = Bucket(minio, directory).setting.replace("media.store", "tier.location")
-        location = location.partition("&part_mib")[0] if case == "tiered" else ""
-        with Cluster(f"{SETTINGS} {settings} {location}") as cluster:
+        (directory / "plain").mkdir()
+        locations = {"local": "", "directory": f"tier.location={directory / 'plain'}",
+                     "minio": location.partition("&part_mib")[0]}
+        with Cluster(f"{SETTINGS} {settings} {locations[case]}") as cluster:
             cluster.bucket_dir = directory / "data"
             cluster.ctl("retention", "minimum", "3650d")
             yield cluster
@@ -52,7 +56,7 @@ def cluster_with(case, settings=""):
 def soak(options):
     minutes = make_parser("tier-soak", __doc__,
                           minutes=(30, "duration")).parse_args(options).minutes
-    with cluster_with("tiered") as cluster, background(
+    with cluster_with("minio") as cluster, background(
             *cluster.command("publish", "-q", "-n", 4096, "-b", 256, "--rate", SOAK_RATE,
                              "-t", 120 * minutes), stdout=subprocess.DEVNULL) as publisher:
         local, bucket = [], []
@@ -74,13 +78,16 @@ def wait_for_uploads(cluster):
         written.extend(cluster.metrics("tier_written_bytes_total"))
         return written[-1] == written[-2]
     until(unchanged, "the end of the uploads", 600, 5)
+    return written[-1]
 
 
 def measure(case, seconds):
     with cluster_with(case, "audit.read_rate=0") as cluster:
         cluster.wait_for_stable_leaders()
         figures = {"acks": publish_rate(cluster, seconds)}
-        wait_for_uploads(cluster)
+        [during] = cluster.metrics("tier_written_bytes_total")
+        total = wait_for_uploads(cluster)
+        figures["uploaded"] = round(100 * during / total) if total else 0
         readers = cluster.readers()
         begin = time.monotonic()
         run(*readers.replay, stdout=subprocess.DEVNULL)
@@ -99,10 +106,11 @@ def main(options):
     args = make_parser("tier", __doc__, seconds=(30, "duration of each run of publish"),
                        rounds=(3, "runs of each case")).parse_args(options)
     results = Results(f"{DIR}.tier.jsonl")
-    for _, case in interleave(["local", "tiered"], args.rounds):
+    for _, case in interleave(CASES, args.rounds):
         results.add(case=case, **measure(case, args.seconds))
-    for case in "local", "tiered":
+    for case in CASES:
         print_report(f"tier: {case}", acks_per_s=results.median_and_range("acks", case=case),
+                     uploaded_during_publish_percent=results.median("uploaded", case=case),
                      replay_records_per_s=results.median_and_range("replay", case=case),
                      ack_p99_us=results.median_and_range("p99", case=case),
                      ack_p99_with_replay_us=results.median_and_range("replay_p99", case=case))
