@@ -138,13 +138,15 @@ static void request_block(struct tier_cache *c, const struct tier_object *o, uin
 
 /* ---- Reading ----------------------------------------------------------------------------- */
 
-/* A reader that has just used the previous block is probably sequential. */
+/* A reader that has just used the previous block is probably sequential. It gets many blocks at
+ * once only if it has had to wait, because a burst of downloads delays the node's other work. */
 static void read_ahead(struct tier_cache *c, const struct tier_object *o, uint32_t first,
-		       uint32_t last)
+		       uint32_t last, bool waits)
 {
-	uint64_t count = min_u64(READ_AHEAD_BLOCKS, c->cfg.bytes / 8 / block_cost(o, 0));
+	uint64_t count = min_u64(waits && first ? READ_AHEAD_BLOCKS : 1,
+				 c->cfg.bytes / 8 / block_cost(o, 0));
 
-	if (!first || !map_get(&c->blocks, block_id(o, first - 1)))
+	if (first && !map_get(&c->blocks, block_id(o, first - 1)))
 		return;
 	for (uint32_t i = last + 1; i <= last + count && i < o->n_blocks; i++)
 		request_block(c, o, i);
@@ -173,7 +175,7 @@ int tier_cache_read(struct tier_cache *c, const struct tier_object *o, void *p, 
 	}
 	for (uint32_t i = first; miss && i <= last; i++)
 		request_block(c, o, i);
-	read_ahead(c, o, first, last);
+	read_ahead(c, o, first, last, miss);
 	start_downloads(c);
 	if (!miss)
 		return 0;

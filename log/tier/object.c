@@ -83,6 +83,7 @@ int tier_get_block(struct bucket *b, const struct tier_object *o, uint32_t block
 	int rv;
 
 	buf_clear(out);
+	buf_reserve(out, tier_block_bytes(o, block));
 	rv = b->ops->get(b, o->name, (uint64_t)block * o->block_bytes, tier_block_bytes(o, block),
 			 out, e);
 	if (!rv)
