@@ -22,8 +22,6 @@ int filter_add_id(struct filter *f, const char *text, bool group, struct err *e)
 int filter_add_kinds(struct filter *f, const char *list, struct err *e);
 int filter_parse_time(uint64_t *time_ms, const char *text, struct err *e);
 
-/* Returns false if the filter excludes all kinds of permanent record. */
-bool filter_may_match_permanent(const struct filter *f);
 bool filter_matches(const struct filter *f, const struct record *r);
 
 #endif

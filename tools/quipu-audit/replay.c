@@ -336,7 +336,7 @@ static void open_streams(struct replay *p)
 		*s = (struct stream){ .committed = NOT_COMMITTED };
 		tool_reader_init(t, &s->reader, t->first_shard + p->n_streams);
 		s->reader.stop = p->options->to;
-		s->reader.read_permanent = filter_may_match_permanent(&p->options->filter);
+		s->reader.read_permanent = true;
 	}
 	for (uint32_t i = 0; i < n; i++)
 		p->streams[i].reader.page_bytes = min_u64(PAGES_BYTES / n, AUDIT_PAGE_BYTES_MAX);

@@ -287,7 +287,8 @@ bool tool_misses_records(const struct tool *t, struct gap gap, uint64_t unread,
 	if (!since_ms)
 		gap.first = max_u64(gap.first, unread);
 	/* A trim dates the copies of a slot move by their originals. */
-	if (gap.first >= gap.end || (gap.newest_ms < since_ms && !t->replay.filter.moved))
+	if (gap.first >= gap.end - gap.n_permanent ||
+	    (gap.newest_ms < since_ms && !t->replay.filter.moved))
 		return false;
 	if (gap.newest_ms <= CLOCK_UNIX_MAX_MS)
 		timestamp_format(newest, gap.newest_ms);

@@ -187,7 +187,8 @@ static enum finding_class verify_checkpoint(struct account_bundle *b, struct sou
 	*f = r.finding;
 	b->shards[shard].checkpoint = r.checkpoint;
 	b->shards[shard].end = r.end;
-	b->shards[shard].deleted = (struct gap){ 0, b->shards[shard].start, UINT64_MAX };
+	b->shards[shard].deleted = (struct gap){ .end = b->shards[shard].start,
+						 .newest_ms = UINT64_MAX };
 	reader_release(&r);
 	return f->class;
 }

@@ -117,14 +117,14 @@ void reader_seek(struct reader *r, uint64_t offset)
 	r->records.n_read = r->n_verified = 0;
 	r->pending.class = FINDING_NONE;
 	r->gap = (struct gap){ 0 };
-	r->permanent_next = 0;
+	r->permanent_next = r->permanent_run = 0;
 	r->permanent_rest = (struct cursor){ 0 };
 }
 
 void reader_seek_after_gap(struct reader *r, uint64_t offset)
 {
 	reader_seek(r, offset);
-	r->gap = (struct gap){ 0, offset, UINT64_MAX };
+	r->gap = (struct gap){ .end = offset, .newest_ms = UINT64_MAX };
 }
 
 /* ---- Checkpoints ------------------------------------------------------------------------- */
@@ -634,9 +634,11 @@ static void shrink_page(struct reader *r)
 
 static enum reader_event skip_to(struct reader *r, uint64_t offset)
 {
-	r->gap = (struct gap){ r->state.next, min_u64(offset, read_limit(r)), UINT64_MAX };
+	r->gap = (struct gap){ r->state.next, min_u64(offset, read_limit(r)),
+			       .newest_ms = UINT64_MAX };
 	r->state.next = r->gap.end;
 	r->permanent_next = r->gap.first;
+	r->permanent_run = 0;
 	r->permanent_rest = (struct cursor){ 0 };
 	return READER_GAP;
 }
@@ -752,7 +754,10 @@ static enum reader_event next_permanent(struct reader *r, struct record *record)
 		check_for_restore(r);
 		return READER_FAILED;
 	}
+	r->permanent_run = page.first == r->permanent_next ? r->permanent_run + 1 : 1;
 	r->permanent_next = page.first + 1;
+	if (r->permanent_next == r->gap.end)
+		r->gap.n_permanent = r->permanent_run;
 	return READER_PERMANENT;
 }
 

@@ -63,6 +63,8 @@ struct gap {
 	/* None of them has a later Unix time. Only verified records lower this from UINT64_MAX: the
 	 * one after the gap, and the RECORD_TRIM that has deleted its end. */
 	uint64_t newest_ms;
+	/* So many records at its end are permanent and have been read, so they are not missing. */
+	uint64_t n_permanent;
 };
 
 struct reader {
@@ -105,6 +107,7 @@ struct reader {
 	size_t record_bytes;
 	struct finding pending;
 	uint64_t permanent_next; /* The rest of the gap has yet to be searched. */
+	uint64_t permanent_run;	 /* The consecutive permanent records before that offset. */
 	struct buf permanent_pages;
 	struct cursor permanent_rest;
 };

@@ -33,6 +33,7 @@ struct pass {
 	struct missing_payloads *missing;
 	struct missing_summary summary;
 	uint64_t deleted;     /* The source has claimed that the records before this are deleted. */
+	uint64_t unseen_from; /* The latest gap is counted as unseen from this offset on. */
 	uint64_t newest_ms;   /* The time of the last record that was read. */
 	uint64_t seen;	      /* Earlier runs have read the records before this. */
 	unsigned n_prefixes;  /* Trees of the history that the log is known to extend. */
@@ -292,6 +293,7 @@ static bool check_restore(struct pass *p)
 static void count_gap(struct pass *p, uint64_t first, uint64_t end)
 {
 	first = max_u64(first, max_u64(p->seen, p->position->counted));
+	p->unseen_from = first;
 	if (first < end)
 		p->result->unseen_records += end - first;
 	p->position->counted = max_u64(p->position->counted, end);
@@ -365,8 +367,10 @@ static bool read_records(struct pass *p)
 		}
 		if (!follow_record(p, &r))
 			return false;
-		if (event == READER_PERMANENT)
+		if (event == READER_PERMANENT) {
+			p->result->unseen_records -= r.offset >= p->unseen_from;
 			continue;
+		}
 		if (missing_payloads_add(p->missing, &r, &e) || count_record(p, &r, &e))
 			return report_error(p, &e);
 		p->newest_ms = r.time_ms;
@@ -527,10 +531,11 @@ static bool check_cut(struct pass *p)
 /* The deletions are authorized, but the auditor can no longer see those records. */
 static void check_period(struct pass *p)
 {
-	struct gap gap = { 0, p->reader.gap.end, p->reader.gap.newest_ms };
+	struct gap gap = p->reader.gap;
 	struct outcome *outcome = &p->result->outcome;
 	char text[ERR_MSG_MAX];
 
+	gap.first = 0; /* The pass may have met earlier gaps. */
 	if (tool_misses_records(p->v->tool, gap, p->seen, text))
 		outcome_report(outcome, VERDICT_DELETED, "deleted", FINDING_NO_OFFSET, "%s", text);
 }
