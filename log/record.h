@@ -122,4 +122,9 @@ static inline const char *record_kind_name(unsigned kind)
 #define RECORD_PAYLOAD_MAX (64u << 10)
 #define FRAME_RAW_MAX (1u << 20) /* Limit on the encoded records of one Raft entry, in bytes. */
 
+/* The record offsets [first, end). */
+struct offset_range {
+	uint64_t first, end;
+};
+
 #endif

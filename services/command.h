@@ -27,7 +27,8 @@ enum status {
 #define X(name, num, http, problem, title) name = num,
 #include "services/status.tbl"
 #undef X
-	/* Clients never receive these two. */
+	/* Clients never receive these. */
+	ST_UNREADABLE = FSM_UNREADABLE,
 	ST_MOVED = FSM_MOVED,
 	ST_ELSEWHERE = 63, /* a retried send, whose acknowledgement is in another shard */
 };

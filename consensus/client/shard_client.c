@@ -158,6 +158,11 @@ static void shard_call_complete(struct node *n, struct shard_call *c, const stru
 		node_request_poll(n);
 		return;
 	}
+	if (r->status == FSM_UNREADABLE && !c->wants_cause) {
+		shard_call_defer(n, c, ERR_UNAVAILABLE);
+		node_request_poll(n);
+		return;
+	}
 	end_span(c, NULL);
 	track_outage(n, c, 0);
 	node_client(n)->calls--;

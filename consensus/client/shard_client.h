@@ -60,6 +60,7 @@ struct shard_call {
 	struct trace_context trace; /* the parent of the attempt's span, or zero */
 	enum deferral deferral;	    /* does not change the order of commands */
 	uint16_t replica;	    /* see shard_client_query() */
+	bool wants_cause;	    /* likewise */
 	void *priv[10];		    /* used by the client */
 };
 
@@ -75,7 +76,8 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 /* Runs a linearizable query: it observes every command acknowledged before this call.
  *
  * If call->replica is not 0, the query reads the replica on that node instead, which may be behind.
- * The client of a relay does not support that. */
+ * With call->wants_cause, a replica that is damaged or waits too long for the bucket yields
+ * FSM_UNREADABLE instead of ERR_UNAVAILABLE. The client of a relay supports neither. */
 void shard_client_query(struct shard_client *client, uint32_t shard, const void *query, size_t len,
 			struct shard_call *call);
 

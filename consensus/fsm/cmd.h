@@ -46,7 +46,8 @@ enum fsm_status {
 	FSM_HELD = 15,	  /* the application still needs the records */
 	FSM_CHANGED = 16, /* a compare-and-set found another version */
 	FSM_WRONG_STATE = 17,
-	FSM_MOVED = 62, /* the shard does not serve the key; the caller receives ERR_MOVED */
+	FSM_MOVED = 62,	     /* the shard does not serve the key; the caller receives ERR_MOVED */
+	FSM_UNREADABLE = 68, /* a query has failed for the cause in an unreadable_result */
 };
 
 /* The result of a command or query, whose type defines the encoding of `data`. */

@@ -8,6 +8,7 @@
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard_set.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,7 +18,7 @@
 struct pending_query {
 	struct raft_group_read read;
 	struct list link;      /* in shard_queries.all */
-	struct list confirmed; /* in one of the other two lists */
+	struct list confirmed; /* in one of the other lists */
 	struct cold_read cold;
 	struct shard *shard;
 	struct waiter waiter;
@@ -32,6 +33,7 @@ struct shard_queries {
 };
 
 struct query_server {
+	struct list rejected; /* queries for a faulty replica, which await their response */
 	struct shard_queries shards[SHARDS_MAX];
 };
 
@@ -40,45 +42,65 @@ static struct shard_queries *queries_of(const struct shard *s)
 	return &node_modules(s->node)->query_server->shards[s->id];
 }
 
-/* Executes the query, or fails it with `status`, and frees it unless it must wait for the
- * disk. Returns its read cost. */
-static uint64_t finish_query(struct pending_query *w, int status)
+static void respond(struct pending_query *w, int status, const struct fsm_result *res)
+{
+	struct node *n = w->shard->node;
+
+	list_remove(&w->link);
+	w->shard->pending_reads--;
+	cold_read_cancel(&w->cold);
+	w->waiter.respond(n, &w->waiter, status, status ? NULL : res);
+	buf_clear(&node_loop(n)->page); /* the buffer is shared */
+	free(w);
+}
+
+static void respond_unreadable(struct pending_query *w, bool in_bucket, struct offset_range range,
+			       const char *cause)
+{
+	struct unreadable_result result = { .node = (uint32_t)node_id(w->shard->node),
+					    .in_bucket = in_bucket,
+					    .first = range.first,
+					    .end = range.end };
+	struct buf data = BUF_INIT;
+
+	snprintf(result.cause, sizeof result.cause, "%s", cause);
+	unreadable_result_put(&data, &result);
+	respond(w, 0, &(struct fsm_result){ FSM_UNREADABLE, data.data, data.len });
+	buf_release(&data);
+}
+
+/* Executes the query, and frees it unless it must wait for the disk. Returns its read cost. */
+static uint64_t execute_query(struct pending_query *w)
 {
 	struct shard *s = w->shard;
 	struct node *n = s->node;
+	uint64_t before = store_read_cost(shard_store(s)), since_ms = w->cold.remote_since_ms, cost;
+	bool late = since_ms && node_now_ms(n) - since_ms >= REMOTE_WAIT_MS;
+	struct offset_range range = { 0 };
 	struct fsm_result res;
 	struct err err = { 0 };
-	uint64_t cost = QUERY_COST;
-	int rv = 0;
+	int rv;
 
-	if (!status) {
-		uint64_t before = store_read_cost(shard_store(s));
-
-		cold_read_begin(&w->cold, shard_store(s));
-		rv = fsm_query(shard_fsm(s), w->query, w->query_len, &res, &node_loop(n)->page,
-			       &err);
-		cost += store_read_cost(shard_store(s)) - before + node_loop(n)->page.len;
-		if (cold_read_end(&w->cold, shard_store(s), rv) && w->cold.remote_since_ms &&
-		    node_now_ms(n) - w->cold.remote_since_ms >= REMOTE_WAIT_MS) {
-			status = ERR_UNAVAILABLE;
-			rv = 0;
-		} else if (rv == ERR_AGAIN) {
-			buf_clear(&node_loop(n)->page);
+	cold_read_begin(&w->cold, shard_store(s));
+	rv = fsm_query(shard_fsm(s), w->query, w->query_len, &res, &node_loop(n)->page, &err);
+	cost = QUERY_COST + store_read_cost(shard_store(s)) - before + node_loop(n)->page.len;
+	if (rv == ERR_CORRUPT || (rv == ERR_AGAIN && late))
+		range = store_explain_failure(shard_store(s), rv, &err);
+	if (cold_read_end(&w->cold, shard_store(s), rv)) {
+		buf_clear(&node_loop(n)->page);
+		if (late && w->cold.remote_since_ms)
+			respond_unreadable(w, true, range, err.msg);
+		else
 			list_append(&queries_of(s)->cold, &w->confirmed);
-			return cost;
-		}
+		return cost;
 	}
-	list_remove(&w->link);
-	s->pending_reads--;
-	cold_read_cancel(&w->cold);
-	if (rv) {
+	if (rv)
 		log_event(LOG_ERROR, "query_failed", "shard=%u reason=%s", s->id,
 			  log_quote(err.msg));
-		status = ERR_UNAVAILABLE;
-	}
-	w->waiter.respond(n, &w->waiter, status, status ? NULL : &res);
-	buf_clear(&node_loop(n)->page); /* the buffer is shared */
-	free(w);
+	if (rv == ERR_CORRUPT)
+		respond_unreadable(w, false, range, err.msg);
+	else
+		respond(w, rv ? ERR_UNAVAILABLE : 0, &res);
 	shard_read_failed(s, rv, &err);
 	return cost;
 }
@@ -93,8 +115,10 @@ static void on_read(struct raft_group_read *r, int status, uint64_t index)
 	(void)index;
 	if (!status && s->role != RAFT_GROUP_LEADER)
 		status = ERR_NOT_LEADER;
-	if (status || (ops->query_is_cheap && ops->query_is_cheap(w->query, w->query_len)))
-		finish_query(w, status);
+	if (status)
+		respond(w, status, NULL);
+	else if (ops->query_is_cheap && ops->query_is_cheap(w->query, w->query_len))
+		execute_query(w);
 	else
 		list_append(&queries_of(s)->confirmed, &w->confirmed);
 }
@@ -114,7 +138,7 @@ bool shard_serve_queries(struct shard *s)
 	struct list *l;
 
 	while (cost < SHARD_ROUND_READ_MAX && (l = list_pop(&queries_of(s)->confirmed)))
-		cost += finish_query(container_of(l, struct pending_query, confirmed), 0);
+		cost += execute_query(container_of(l, struct pending_query, confirmed));
 	node_loop(s->node)->read_cost += cost;
 	return cost > 0;
 }
@@ -126,7 +150,7 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 
 	if (!len)
 		return ERR_FORMAT;
-	if (!shard_is_healthy(s))
+	if (s->absent || (s->faulty && linearizable))
 		return s->absent && linearizable ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
 	if (linearizable && s->role != RAFT_GROUP_LEADER)
 		return ERR_NOT_LEADER;
@@ -140,6 +164,11 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 	rw->read.arg = rw;
 	list_append(&queries_of(s)->all, &rw->link);
 	s->pending_reads++;
+	if (s->faulty) {
+		list_append(&node_modules(s->node)->query_server->rejected, &rw->confirmed);
+		node_request_poll(s->node);
+		return 0;
+	}
 	if (!linearizable) {
 		list_append(&queries_of(s)->confirmed, &rw->confirmed);
 		shard_schedule(s);
@@ -167,7 +196,20 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 	struct list *l;
 
 	while (!leading && ((l = list_pop(&q->confirmed)) || (l = list_pop(&q->cold))))
-		finish_query(container_of(l, struct pending_query, confirmed), ERR_NOT_LEADER);
+		respond(container_of(l, struct pending_query, confirmed), ERR_NOT_LEADER, NULL);
+}
+
+static bool on_poll(void *arg)
+{
+	struct list *rejected = &node_modules(arg)->query_server->rejected, *l;
+	bool progress = !list_empty(rejected);
+
+	while ((l = list_pop(rejected))) {
+		struct pending_query *w = container_of(l, struct pending_query, confirmed);
+
+		respond_unreadable(w, false, (struct offset_range){ 0 }, w->shard->fault_reason);
+	}
+	return progress;
 }
 
 static void init_queries(struct shard_queries *q)
@@ -200,11 +242,13 @@ static void on_close(void *arg)
 
 struct query_server *query_server_create(struct node *n)
 {
-	static const struct subsystem_ops ops = { .leadership = on_leadership,
+	static const struct subsystem_ops ops = { .poll = on_poll,
+						  .leadership = on_leadership,
 						  .shard_added = on_shard_added,
 						  .close = on_close };
 	struct query_server *server = xcalloc(1, sizeof *server);
 
+	list_init(&server->rejected);
 	for (uint32_t i = 0; i < node_shard_count(n); i++)
 		init_queries(&server->shards[i]);
 	node_register(n, &ops, n);

@@ -3346,7 +3346,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/bucket-or-damaged-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/audit/{shard}/permanent:
@@ -6550,6 +6550,30 @@ components:
               $ref: '#/components/examples/bad-request'
             subprotocol:
               $ref: '#/components/examples/subprotocol'
+    bucket-or-damaged-or-draining-or-unavailable-limited:
+      description: '`bucket`: The log cannot be read on node 1; `damaged`: The log cannot be read
+        on node 1; `draining`: The server is shutting down; `unavailable`: The shard or a required
+        service is unavailable'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            bucket:
+              $ref: '#/components/examples/bucket'
+            damaged:
+              $ref: '#/components/examples/damaged'
+            draining:
+              $ref: '#/components/examples/draining'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
     busy-or-device-lost-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited:
       description: '`busy`: The server is busy; `device-lost`: The device was added after the backup
         that was restored; `disk-full`: The cluster is out of disk space; `draining`: The server is
@@ -8429,6 +8453,16 @@ components:
       value:
         type: /problems/busy
         title: The server is busy
+        status: 503
+    bucket:
+      value:
+        type: /problems/bucket
+        title: The log cannot be read on node 1
+        status: 503
+    damaged:
+      value:
+        type: /problems/damaged
+        title: The log cannot be read on node 1
         status: 503
     degraded:
       value:

@@ -288,21 +288,15 @@ void rest_complete(struct router_call *c, int err, const struct fsm_result *res)
 		http_reply(r, 204, NULL);
 }
 
-void rest_call_replica(struct http_req *r, uint32_t shard, uint16_t node, struct op_call op)
+void rest_call_shard(struct http_req *r, uint32_t shard, struct op_call op)
 {
 	struct router_call *c = rest_begin_call(r, 0, rest_complete);
 
 	if (!c || (!op.op->is_query && !admit_write(r, op.op->flags & DEVICE_PAYS)))
 		return;
 	c->shard = shard;
-	c->call.raw.replica = node;
 	if (router_start(r->env->router, c, op))
 		rest_end_call(r, ERR_UNAVAILABLE);
-}
-
-void rest_call_shard(struct http_req *r, uint32_t shard, struct op_call op)
-{
-	rest_call_replica(r, shard, 0, op);
 }
 
 void rest_call(struct http_req *r, struct op_call op)

@@ -54,8 +54,6 @@ void rest_call(struct http_req *r, struct op_call op);
 
 /* Like rest_call(), for an operation with a SHARD target. */
 void rest_call_shard(struct http_req *r, uint32_t shard, struct op_call op);
-/* Runs a query on the replica of `node`, which may be behind the leader. 0 selects the leader. */
-void rest_call_replica(struct http_req *r, uint32_t shard, uint16_t node, struct op_call op);
 
 /* Responds with an error and returns true, unless `status` is ST_OK. */
 bool rest_failed(struct http_req *r, int status);

@@ -91,6 +91,8 @@ problems:
   upgrade-required: [426, This resource requires WebSocket version 13]
   internal: [500, Internal error]
   busy: [503, The server is busy]
+  bucket: [503, The log cannot be read on node 1]
+  damaged: [503, The log cannot be read on node 1]
   degraded: [503, The node is much slower than the others]
   disk-rejected: [503, Peers have rejected this node's disk]
   draining: [503, The server is shutting down]
@@ -390,7 +392,7 @@ routes:
     query: {from: u53, size: u53, count: u32, node: u32}
     query_example: {from: 0}
     type: application/octet-stream
-    errors: [deleted]
+    errors: [deleted, damaged, bucket]
   GET /v1/audit/{shard}/permanent:
     summary: Get the records of operators' actions, holds and erasures, even if they are trimmed
     query: {from: u53, size: u53}

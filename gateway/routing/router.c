@@ -92,6 +92,7 @@ struct router_call *router_alloc(struct router *r)
 	c->call.raw.trace.span_id = 0;
 	c->call.raw.deferral = DEFER_NEVER;
 	c->call.raw.replica = 0;
+	c->call.raw.wants_cause = false;
 	c->router = r;
 	c->cb = router_complete;
 	c->shard = ROUTER_BY_KEY;

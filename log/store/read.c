@@ -6,6 +6,7 @@
 #include "log/store/frame_cache.h"
 #include "log/store/index.h"
 #include "log/store/segments.h"
+#include "log/tier/cache.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -18,6 +19,13 @@
 uint64_t store_read_cost(const struct store *s)
 {
 	return s->stats.read_cost;
+}
+
+struct offset_range store_explain_failure(struct store *s, int status, struct err *e)
+{
+	if (status == ERR_AGAIN)
+		return tier_cache_explain_miss(s->tier_cache, e);
+	return store_check(s, NULL) ? (struct offset_range){ 0 } : s->reading;
 }
 
 static uint64_t frame_end(const struct segment *seg, const struct sindex *x, uint32_t i)
@@ -38,11 +46,25 @@ static void decode_cached_record(const struct cached_frame *c, uint32_t i, struc
 	frame_next(&it, r);
 }
 
+static uint32_t frame_of(const struct sindex *x, uint64_t offset)
+{
+	uint32_t lo = 0;
+
+	for (uint32_t hi = x->n_locations; hi - lo > 1;) {
+		uint32_t mid = (lo + hi) / 2;
+
+		if (x->locations[mid].base <= offset)
+			lo = mid;
+		else
+			hi = mid;
+	}
+	return lo;
+}
+
 /* Finds the segment, its index and the number of the frame that hold a record. */
 static int locate_record(struct store *s, uint64_t offset, struct segment **seg, struct sindex **x,
 			 uint32_t *frame, struct err *e)
 {
-	uint32_t lo = 0, hi;
 	int rv;
 
 	*seg = offset < s->trim ? NULL : segment_by_offset(s, offset);
@@ -51,18 +73,11 @@ static int locate_record(struct store *s, uint64_t offset, struct segment **seg,
 			offset);
 		return ERR_TRUNCATED;
 	}
+	s->reading = (struct offset_range){ (*seg)->base, (*seg)->end };
 	rv = segment_load_index(s, *seg, x, e);
 	if (rv)
 		return rv;
-	for (hi = (*x)->n_locations; hi - lo > 1;) {
-		uint32_t mid = (lo + hi) / 2;
-
-		if ((*x)->locations[mid].base <= offset)
-			lo = mid;
-		else
-			hi = mid;
-	}
-	*frame = lo;
+	*frame = frame_of(*x, offset);
 	return 0;
 }
 
@@ -168,11 +183,15 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
 			in.bad |= !copy_frame(s, &in, &b);
 		while (!in.bad && cursor_left(&in) && b.next < end && out->len < b.full);
 	}
-	if (in.bad)
+	if (in.bad) {
+		const struct frame_location *p = &x->locations[frame_of(x, b.next)];
+
+		s->reading = (struct offset_range){ p->base, p->base + p->count };
 		return err_set(e, ERR_CORRUPT,
 			       "shard %u: segment %016" PRIx64
 			       " is corrupt at record offset %" PRIu64,
 			       s->cfg.shard, seg->base, b.next);
+	}
 	*count = (uint32_t)(b.next - from);
 	return 0;
 }

@@ -262,6 +262,11 @@ void store_set_nonblocking(struct store *s, bool on);
  * and after its reads. */
 uint64_t store_read_cost(const struct store *s);
 
+/* Returns the records that a read has just failed on, or an empty range if they are unknown.
+ * `status` is the ERR_CORRUPT of a read by offset or by account, or an ERR_AGAIN in a wait for the
+ * bucket. In that case, `e` receives the cause, and the store must still have its tier cache. */
+struct offset_range store_explain_failure(struct store *s, int status, struct err *e);
+
 /* Passes the records of `key` to `cb` in order, starting at inbox sequence number `from`. A
  * record is valid only during the callback. A record with RECORD_MOVED has the offset, Lamport
  * timestamp and time of its first append.

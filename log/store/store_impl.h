@@ -57,6 +57,7 @@ struct store {
 	uint64_t use_clock;	/* Counts segment accesses, for LRU eviction. */
 	bool new_files;		/* A segment file was created since the last checkpoint. */
 	bool nonblocking;
+	struct offset_range reading; /* The segment or frame of the latest read by offset. */
 
 	struct tier_cache *tier_cache; /* See store_set_tier_cache(). */
 	int tree_status;	       /* See store_tree_status(). */

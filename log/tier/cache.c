@@ -12,6 +12,7 @@
 
 #define READ_AHEAD_BLOCKS 8
 #define QUEUE_MAX 256 /* blocks that wait for a connection */
+#define FAILURES_MAX 64
 
 struct block {
 	struct list link; /* in one of the cache's lists, except while it is loading */
@@ -37,6 +38,14 @@ struct tier_cache {
 	unsigned n_queued;
 	uint64_t bytes, miss;
 	struct download downloads[TIER_READERS];
+
+	/* For tier_cache_explain_miss(). A failure outlives its block, which is loaded again. */
+	struct failure {
+		uint64_t object_id; /* that of its first block */
+		uint64_t block_id;
+		int status;
+	} failures[FAILURES_MAX];
+	struct tier_object missed;
 };
 
 static uint64_t block_id(const struct tier_object *o, uint32_t number)
@@ -44,6 +53,11 @@ static uint64_t block_id(const struct tier_object *o, uint32_t number)
 	struct hash_part parts[] = { { o->name, strlen(o->name) }, { &number, sizeof number } };
 
 	return xxh3_parts(parts, 2) | 1;
+}
+
+static struct failure *failure_slot(struct tier_cache *c, const struct tier_object *o)
+{
+	return &c->failures[(block_id(o, 0) >> 1) % FAILURES_MAX];
 }
 
 static uint64_t block_cost(const struct tier_object *o, uint32_t number)
@@ -77,8 +91,11 @@ static void on_downloaded(struct disk_work *w)
 	struct download *d = container_of(w, struct download, work);
 	struct tier_cache *c = w->arg;
 	struct block *b = d->block;
+	struct failure *f = failure_slot(c, &b->object);
 	struct err error = d->err;
 
+	if (d->status || f->block_id == b->id)
+		*f = (struct failure){ block_id(&b->object, 0), b->id, d->status };
 	b->ready = !d->status;
 	list_append(b->ready ? &c->ready : &c->failed, &b->link);
 	metric_add(M_TIER_READ_BYTES, b->content.len);
@@ -180,6 +197,7 @@ int tier_cache_read(struct tier_cache *c, const struct tier_object *o, void *p, 
 	if (!miss)
 		return 0;
 	c->miss = miss;
+	c->missed = *o;
 	return err_set(e, ERR_AGAIN, "object %s has not been loaded from the bucket", o->name);
 }
 
@@ -189,6 +207,21 @@ uint64_t tier_cache_take_miss(struct tier_cache *c)
 
 	c->miss = 0;
 	return miss;
+}
+
+struct offset_range tier_cache_explain_miss(struct tier_cache *c, struct err *e)
+{
+	const struct tier_object *o = &c->missed;
+	const struct failure *f = failure_slot(c, o);
+	int status = f->object_id == block_id(o, 0) ? f->status : 0;
+
+	err_set(e, ERR_AGAIN, "object %s %s", o->name,
+		status == ERR_NOT_FOUND ?
+			"is missing from the bucket" :
+		status == ERR_CHECKSUM ?
+			"differs from what was uploaded to the bucket" :
+			"cannot be loaded, because the bucket is slow or unavailable");
+	return (struct offset_range){ o->base, o->end };
 }
 
 void tier_cache_retry(struct tier_cache *c)

@@ -3,6 +3,7 @@
 #ifndef QUIPU_LOG_TIER_CACHE_H
 #define QUIPU_LOG_TIER_CACHE_H
 
+#include "log/record.h"
 #include "log/tier/object.h"
 
 #define TIER_READERS 4 /* concurrent downloads */
@@ -30,6 +31,9 @@ int tier_cache_read(struct tier_cache *c, const struct tier_object *o, void *p, 
 /* Returns the ID of a block that the latest ERR_AGAIN was waiting for, or 0 if there was none since
  * the previous call. */
 uint64_t tier_cache_take_miss(struct tier_cache *c);
+
+/* Describes the cause of the latest ERR_AGAIN in `e`, and returns the records of its object. */
+struct offset_range tier_cache_explain_miss(struct tier_cache *c, struct err *e);
 
 /* Allows another attempt for the blocks that could not be loaded. Call it about once a second. */
 void tier_cache_retry(struct tier_cache *c);

@@ -34,6 +34,7 @@ void http_client_open(struct http_client *client)
 
 void http_client_close(struct http_client *client)
 {
+	json_decref(client->problem);
 	fetch_close(client->fetch);
 	uv_close((uv_handle_t *)&client->poll_timer, NULL);
 	uv_run(&client->loop, UV_RUN_DEFAULT);
@@ -49,8 +50,10 @@ static int status_to_error(unsigned status)
 	return status >= 500 || status == 429 || status == 408 ? ERR_UNAVAILABLE : ERR_INVALID;
 }
 
-static int problem_to_error(unsigned status, const struct buf *body, const char *url, struct err *e)
+static int problem_to_error(struct http_client *client, const struct buf *body, const char *url,
+			    struct err *e)
 {
+	unsigned status = client->status;
 	json_t *problem = json_loadb((const char *)body->data, body->len, 0, NULL);
 	const char *title = json_string_value(json_object_get(problem, "title"));
 	const char *detail = json_string_value(json_object_get(problem, "detail"));
@@ -58,7 +61,7 @@ static int problem_to_error(unsigned status, const struct buf *body, const char 
 			 url, status, title ? ": " : "", title ? title : "", detail ? ": " : "",
 			 detail ? detail : "");
 
-	json_decref(problem);
+	client->problem = problem;
 	return rv;
 }
 
@@ -101,7 +104,7 @@ static void on_done(struct fetch_req *r, unsigned status, const struct buf *prob
 				       r->certificate_rejected ? ERR_INVALID : ERR_UNAVAILABLE,
 				       "request to %s failed: %s", r->url, reason);
 	else if (status / 100 != 2)
-		call->result = problem_to_error(status, problem, r->url, call->e);
+		call->result = problem_to_error(client, problem, r->url, call->e);
 	uv_timer_stop(&client->poll_timer);
 	uv_stop(&client->loop);
 }
@@ -161,6 +164,8 @@ int http_client_call(struct http_client *client, const struct http_client_reques
 	if (body)
 		buf_clear(body);
 	client->length = 0;
+	json_decref(client->problem);
+	client->problem = NULL;
 	uv_update_time(&client->loop);
 	call.started_ms = uv_now(&client->loop);
 	client->poll_timer.data = &call;

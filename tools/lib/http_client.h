@@ -38,6 +38,7 @@ struct http_client {
 	uint32_t retry_after_s;
 	uint64_t length; /* of the body, if the status is 2xx */
 	char location[256];
+	struct json_t *problem; /* the problem details of an error, or NULL; owned by the client */
 
 	/* Private. */
 	uv_loop_t loop;

@@ -125,9 +125,51 @@ static bool parse_tile(struct http_req *r, struct cursor in, unsigned tile_level
 
 /* ---- Queries of one shard ---------------------------------------------------------------- */
 
-static void call_shard(struct http_req *r, struct op_call op)
+static void on_queried(struct router_call *c, int err, const struct fsm_result *res)
 {
-	rest_call_shard(r, HTTP_STATE(r, shard_reader)->shard, op);
+	struct http_req *r = c->arg;
+	struct unreadable_result failure;
+	char title[64];
+	struct json_writer *w;
+
+	if (err || res->status != ST_UNREADABLE) {
+		rest_complete(c, err, res);
+		return;
+	}
+	if (!rest_end_call(r,
+			   unreadable_result_get(&failure, res->data, res->len) ? 0 : ERR_FORMAT))
+		return;
+	rest_audit_charge(r, 0);
+	snprintf(title, sizeof title, "The log cannot be read on node %u", failure.node);
+	w = http_begin_json(r);
+	json_put_u64(w, "node", failure.node);
+	if (failure.end) {
+		json_put_u64(w, "offset", failure.first);
+		json_put_u64(w, "offset_end", failure.end);
+	}
+	r->retry_s = 1;
+	http_reply_problem(r, (struct wire_problem){ failure.in_bucket ? "bucket" : "damaged",
+						     title, failure.cause, .status = 503 });
+}
+
+/* Queries the replica on `node`, or with 0 the leader. The router would hide a damaged replica
+ * behind its retries, but an auditor has to learn of it. */
+static void query_node(struct http_req *r, uint16_t node, struct op_call op)
+{
+	struct router_call *c = rest_begin_call(r, 0, on_queried);
+
+	if (!c)
+		return;
+	c->shard = HTTP_STATE(r, shard_reader)->shard;
+	c->call.raw.replica = node;
+	c->call.raw.wants_cause = rest_auditor_name(r);
+	if (router_start(r->env->router, c, op))
+		rest_end_call(r, ERR_UNAVAILABLE);
+}
+
+static void query_leader(struct http_req *r, struct op_call op)
+{
+	query_node(r, 0, op);
 }
 
 /* Queries the replica on the node that the parameter `node` names, or else the leader. */
@@ -136,7 +178,7 @@ static void query_replica(struct http_req *r, struct op_call op)
 	uint64_t node;
 
 	if (parse_param(r, "node", 0, NODE_ID_LIMIT - 1, &node))
-		rest_call_replica(r, HTTP_STATE(r, shard_reader)->shard, (uint16_t)node, op);
+		query_node(r, (uint16_t)node, op);
 }
 
 /* Charges the read. Fails unless the shard has returned the object, and a signed
@@ -218,13 +260,13 @@ static void on_checkpoint(void *arg, const struct audit_read_head_response *res)
 static void get_checkpoint(struct http_req *r)
 {
 	if (parse_shard(r, NULL))
-		call_shard(r, audit_read_head(NULL, on_checkpoint));
+		query_leader(r, audit_read_head(NULL, on_checkpoint));
 }
 
 static void get_head(struct http_req *r)
 {
 	if (parse_shard(r, NULL))
-		call_shard(r, audit_read_head(NULL, on_head));
+		query_leader(r, audit_read_head(NULL, on_head));
 }
 
 static void get_signers(struct http_req *r)
@@ -236,7 +278,7 @@ static void get_signers(struct http_req *r)
 		return;
 	req.version = note_get_number(&version, NUMBER_MAX);
 	if (cursor_done(&version) && req.version)
-		call_shard(r, audit_read_signers(&req, on_signers));
+		query_leader(r, audit_read_signers(&req, on_signers));
 	else
 		reply_not_found(r, "the version of a signer set is a positive number");
 }
@@ -254,7 +296,7 @@ static void get_tile(struct http_req *r)
 	path.bad |= !note_skip(&path, "/");
 	reader->is_tile = true;
 	if (parse_tile(r, path, path.bad ? 0 : level))
-		call_shard(r, audit_read_hashes(&reader->tile, on_hashes));
+		query_leader(r, audit_read_hashes(&reader->tile, on_hashes));
 }
 
 static void get_consistency(struct http_req *r)
@@ -266,7 +308,7 @@ static void get_consistency(struct http_req *r)
 	    !parse_param(r, "from", 0, req.size, &req.old_size))
 		return;
 	reader->covered = req.size;
-	call_shard(r, audit_prove_consistency(&req, on_consistency));
+	query_leader(r, audit_prove_consistency(&req, on_consistency));
 }
 
 static void get_inclusion(struct http_req *r)
@@ -278,7 +320,7 @@ static void get_inclusion(struct http_req *r)
 	    !parse_param(r, "offset", 0, req.size - 1, &req.offset))
 		return;
 	reader->covered = req.size;
-	call_shard(r, audit_prove_inclusion(&req, on_inclusion));
+	query_leader(r, audit_prove_inclusion(&req, on_inclusion));
 }
 
 static void get_records(struct http_req *r)
@@ -305,7 +347,7 @@ static void get_permanent(struct http_req *r)
 
 	if (parse_shard(r, NULL) && parse_param(r, "from", 0, NUMBER_MAX, &req.from) &&
 	    parse_param(r, "size", 1, NUMBER_MAX, &req.size))
-		call_shard(r, audit_read_permanent(&req, on_permanent));
+		query_leader(r, audit_read_permanent(&req, on_permanent));
 }
 
 /* The response starts with the shard's first readable offset, and the next offset to search. */
@@ -333,7 +375,7 @@ static void get_account_records(struct http_req *r)
 	    !parse_param(r, "permanent", 0, 1, &permanent))
 		return;
 	req.permanent = permanent;
-	call_shard(r, audit_search_account(&req, on_search));
+	query_leader(r, audit_search_account(&req, on_search));
 }
 
 static void get_hashes(struct http_req *r)
@@ -365,7 +407,7 @@ static void get_offset(struct http_req *r)
 	struct audit_find_time_request req = { 0 };
 
 	if (parse_shard(r, NULL) && parse_param(r, "time", 0, NUMBER_MAX, &req.time_ms))
-		call_shard(r, audit_find_time(&req, on_offset));
+		query_leader(r, audit_find_time(&req, on_offset));
 }
 
 /* ---- Entry bundles ----------------------------------------------------------------------- */
@@ -417,7 +459,7 @@ static void load_entries(struct http_req *r)
 	const struct audit_read_hashes_request *tile = &HTTP_STATE(r, shard_reader)->tile;
 	struct audit_read_records_request req = { .from = tile->from, .count = tile->count };
 
-	call_shard(r, audit_read_records(&req, on_entries));
+	query_leader(r, audit_read_records(&req, on_entries));
 }
 
 static void get_entries(struct http_req *r)
@@ -457,7 +499,8 @@ static void put_consumer(struct http_req *r)
 		return;
 	}
 	rest_audit_charge(r, 0);
-	call_shard(r, consumer_commit_offset(&commit, NULL));
+	rest_call_shard(r, HTTP_STATE(r, shard_reader)->shard,
+			consumer_commit_offset(&commit, NULL));
 }
 
 /* ---- Phone numbers ----------------------------------------------------------------------- */

@@ -24,6 +24,7 @@ from support.audit.forgery import FRAME_HEADER, PAGE, LyingGateway, sign_cut, wr
 from support.audit.forgery_fuzzer import Fuzzer, cut_time
 from support.audit.history import ACCEPTED, History, copies
 from support.audit.verify import DELETED, FAILED, SETTINGS, UNCHECKED, VERIFIED, Auditor
+from support.node_state import on_disk, segments
 from support.presets import FAST_RETENTION, running
 from support.programs import json_lines
 from support.server import Cluster, Node, metric
@@ -305,14 +306,37 @@ def test_period_with_deleted_records_has_its_own_status(work_dir):
         auditor.audit("--since", began, status=DELETED)
 
 
+def test_trim_of_only_permanent_records_leaves_the_source_complete(work_dir):
+    with running(work_dir / "data", [*SETTINGS, *FAST_RETENTION]) as node:
+        auditor = Auditor(node, work_dir)
+        until(lambda: node.admin("retention")["shards"][0]["oldest"], "the trim")
+        node.stop()
+        node.set("retain.enabled=no")
+        node.start()
+        auditor.run("export", *auditor.server(), work_dir / "bundle")
+        for source in (auditor.server(), ["--bundle", work_dir / "bundle"],
+                       ["--backup", auditor.back_up("backup")]):
+            shard, = auditor.verify(*source)["shards"]
+            assert shard["start"] and not shard["unseen_records"]
+            assert "auditor-grant" in auditor.run("replay", *source).stdout
+            assert not auditor.run("replay", *source, "--kind=message", "--format=jsonl").stdout
+
+
 # ---- Replicas
 
+def damage_segment(node, payload):
+    """Changes a payload in a sealed segment. Returns the file and the position of the change."""
+    path, = [path for path in segments(node) if payload in path.read_bytes()]
+    at = path.read_bytes().index(payload)
+    with path.open("r+b") as file:
+        os.pwrite(file.fileno(), bytes([payload[0] ^ 1]), at)
+    return path, at
+
+
 def forge_segment(node, payload):
-    """Changes a payload in a sealed segment, and recomputes the checksums of its frame."""
-    path, = [path for path in node.data.rglob("*.seg") if payload in path.read_bytes()]
+    """The same, but recomputes the checksums of the frame."""
+    path, at = damage_segment(node, payload)
     data, frame = bytearray(path.read_bytes()), PAGE
-    at = data.index(payload)
-    data[at] ^= 1
     while (end := frame + struct.unpack_from("<I", data, frame + 8)[0]) <= at:
         frame = end
     stored, = struct.unpack_from("<I", data, frame + 20)
@@ -342,6 +366,70 @@ def test_replicas_are_verified_and_the_node_that_differs_is_named(work_dir):
         result = auditor.audit("--replicas", status=FAILED)
         assert findings(result) == [(0, "changed", ack["offset"])]
         assert f"Shard 0 on node {culprit}, offset {ack['offset']}:" in result["summary"]
+
+
+def assert_names_damage(result, node, offset):
+    f, = result["findings"]
+    assert (f["node"], f["shard"], f["check"]) == (node, 0, "damaged")
+    assert f["offset"] <= offset < f["offset_end"] and "is corrupt" in f["message"]
+
+
+def send_many(node):
+    """Returns a payload in a sealed segment, and its offset."""
+    (device,), = new_accounts(node, 1)
+    payloads = [os.urandom(4000) for _ in range(40)]
+    return payloads[3], send(node, device, [(device.account, p) for p in payloads])[3]["offset"]
+
+
+@pytest.mark.parametrize("role, options, status", [
+    ("follower", ["--replicas"], UNCHECKED), ("leader", ["--replicas"], UNCHECKED),
+    ("leader", [], VERIFIED)])
+def test_damaged_replica_is_named_although_it_is_repaired(work_dir, role, options, status):
+    with Cluster(shards=1, settings=[*SETTINGS, "retain.enabled=no"]) as cluster:
+        cluster.wait_balanced()
+        cluster.stop_balancer()
+        leader = cluster.leader_of(0)
+        follower, other = (i for i in cluster.nodes if i != leader)
+        culprit = leader if role == "leader" else follower
+        auditor = Auditor(cluster.nodes[other], work_dir)
+        payload, offset = send_many(auditor.node)
+        until(lambda: on_disk(cluster.nodes[culprit], payload), "the replication")
+        damage_segment(cluster.nodes[culprit], payload)
+        result = auditor.audit(*options, status=status)
+        assert_names_damage(result, culprit, offset)
+        assert "restore" not in result["summary"]
+        assert not auditor.audit("--replicas")["findings"]
+
+
+def test_damage_of_the_only_replica_is_named(work_dir):
+    with running(work_dir / "data", [*SETTINGS, "shards.count=1", "retain.enabled=no"]) as node:
+        auditor = Auditor(node, work_dir)
+        payload, offset = send_many(node)
+        until(lambda: on_disk(node, payload), "the segment")
+        damage_segment(node, payload)
+        for options in [], ["--replicas"]:
+            result = auditor.audit("--timeout=1", *options, status=UNCHECKED)
+            assert_names_damage(result, 1, offset)
+        assert result["summary"].startswith("Shard 0 on node 1, ")
+        replay = auditor.run("replay", *auditor.server(), "--timeout=1", status=UNCHECKED)
+        assert "node 1" in replay.stderr and "is corrupt" in replay.stderr
+
+
+def test_replica_that_has_stopped_for_its_damage_is_named(work_dir):
+    with Cluster(shards=1, settings=[*SETTINGS, "retain.enabled=no"]) as cluster:
+        auditor, culprit = Auditor(cluster.nodes[1], work_dir), cluster.nodes[3]
+        payload, _ = send_many(auditor.node)
+        until(lambda: on_disk(culprit, payload), "the replication")
+        culprit.stop()
+        lost = segments(culprit)[0]
+        lost.unlink()
+        for setting in "disk.warn=1", "disk.refuse=1":      # It then accepts no snapshot.
+            culprit.set(setting)
+        culprit.start().process.wait_line("event=shard_faulty")
+        for gateway in auditor.node, culprit:
+            f, = auditor.verify(*auditor.server(f"http://{gateway.address}"), "--replicas",
+                                "--timeout=5", status=UNCHECKED)["findings"]
+            assert (f["node"], f["check"]) == (3, "damaged") and lost.name in f["message"]
 
 
 # ---- Random forgeries

@@ -201,6 +201,25 @@ def test_missing_object_is_reported(node, bucket):
     until(lambda: metric(node, "tier_missing_objects") == 1, "the metric")
 
 
+@pytest.mark.parametrize("cause", ["is missing", "differs from"])
+def test_auditor_learns_which_object_is_unreadable(node, bucket, work_dir, cause):
+    auditor = Auditor(node, work_dir)
+    (alice,), (bob,) = new_accounts(node, 2)
+    body = os.urandom(6000)
+    ack, = send(node, alice, [(bob.account, body)])
+    await_tiered(bucket, [node], body)
+    node.stop()
+    path, = [path for path in objects(bucket) if body in path.read_bytes()]
+    path.write_bytes(path.read_bytes().replace(body, bytes(len(body))))
+    if cause == "is missing":
+        path.unlink()
+    node.start()
+    f, = auditor.audit("--timeout=4", status=UNCHECKED)["findings"]
+    assert (f["node"], f["check"]) == (1, "bucket")
+    assert f["offset"] <= ack["offset"] < f["offset_end"]
+    assert f"{path.parent.name}/{path.name} {cause}" in f["message"]
+
+
 def test_copy_of_a_node_deletes_nothing_of_the_original(node, bucket, work_dir):
     (alice,), (bob,) = new_accounts(node, 2)
     bodies = fill(node, alice, bob, 1)

@@ -28,6 +28,15 @@ struct source_bounds {
 	bool renewing; /* The shard has yet to sign the checkpoint that a signed cut asked for. */
 };
 
+/* A node's claim that it cannot read its replica of a shard. */
+struct source_fault {
+	uint32_t shard;
+	uint16_t node;
+	bool in_bucket;		     /* Otherwise the node's own files are at fault. */
+	struct offset_range records; /* Empty if they are unknown. */
+	char cause[ERR_MSG_MAX];
+};
+
 struct source {
 	const struct source_ops *ops;
 	const char *name; /* The first URL or the path, for messages. */
@@ -115,6 +124,10 @@ int source_commit(struct source *s, uint32_t shard, const char *group, uint64_t 
 
 /* Sets *account to the account that has a phone number (E.164), or to 0. Live sources only. */
 int source_find_number(struct source *s, const char *number, uint64_t *account, struct err *e);
+
+/* Removes the oldest fault that a live source has met in the shard, or returns false. A retry may
+ * have succeeded since. The source keeps one fault of each replica until it is taken. */
+bool source_take_fault(struct source *s, uint32_t shard, struct source_fault *out);
 
 /* Verifies the checksum of a shard that is present in a bundle. This detects accidental damage to
  * the hashes and signatures that the reader did not need. Returns 0 for other sources. */

@@ -28,6 +28,7 @@
 #define CREDENTIAL_MAX 1024
 #define PATH_MAX_LEN 1024
 #define GROUP_MAX 255
+#define FAULTS_MAX 64
 #define STALL_S 10 /* A connection that is silent for this time has failed. */
 #define REQUEST_MAX_S 300
 #define RETRY_FIRST_MS 25
@@ -44,6 +45,7 @@ struct request {
 	const char *method, *body; /* NULL for GET */
 	char path[PATH_MAX_LEN];
 	bool anonymous;
+	uint32_t shard; /* of a query */
 };
 
 struct prefetch {
@@ -68,6 +70,8 @@ struct live {
 	struct prefetch *prefetch; /* indexed by shard */
 	uint32_t prefetch_end;	   /* the entries from this one on are unused */
 	uint64_t tickets;
+	struct source_fault faults[FAULTS_MAX];
+	unsigned n_faults;
 };
 
 /* ---- Requests ---------------------------------------------------------------------------- */
@@ -89,6 +93,68 @@ static void open_client(struct http_client *c, struct live *l)
 	c->arg = l;
 }
 
+static bool get_number(const json_t *object, const char *key, uint64_t *out)
+{
+	const json_t *v = json_object_get(object, key);
+
+	*out = (uint64_t)json_integer_value(v);
+	return json_is_integer(v) && *out <= TLOG_SIZE_MAX;
+}
+
+/* The first report of a replica's damage is the most precise one. Its node then stops the replica.
+ * For the bucket, the latest report has the object at which the reader is stuck. */
+static void add_fault(struct live *l, const struct source_fault *fault)
+{
+	struct source_fault *f = l->faults;
+
+	AZ(pthread_mutex_lock(&l->lock));
+	while (f < l->faults + l->n_faults && (f->shard != fault->shard || f->node != fault->node))
+		f++;
+	if (f < l->faults + l->n_faults ? f->in_bucket : l->n_faults < FAULTS_MAX) {
+		l->n_faults += f == l->faults + l->n_faults;
+		*f = *fault;
+	}
+	AZ(pthread_mutex_unlock(&l->lock));
+}
+
+static void note_problem(struct live *l, uint32_t shard, const json_t *problem)
+{
+	const char *type = json_string_value(json_object_get(problem, "type"));
+	const char *cause = json_string_value(json_object_get(problem, "detail"));
+	struct source_fault f = { .shard = shard };
+	uint64_t node;
+
+	if (!type || !cause || !get_number(problem, "node", &node) || node > UINT16_MAX)
+		return;
+	f.node = (uint16_t)node;
+	f.in_bucket = !strcmp(type, "/problems/bucket");
+	if (!get_number(problem, "offset", &f.records.first) ||
+	    !get_number(problem, "offset_end", &f.records.end))
+		f.records.end = 0;
+	snprintf(f.cause, sizeof f.cause, "%s", cause);
+	add_fault(l, &f);
+}
+
+bool source_take_fault(struct source *s, uint32_t shard, struct source_fault *out)
+{
+	struct live *l = (struct live *)s;
+	unsigned i = 0;
+	bool found;
+
+	if (!s->live)
+		return false;
+	AZ(pthread_mutex_lock(&l->lock));
+	while (i < l->n_faults && l->faults[i].shard != shard)
+		i++;
+	found = i < l->n_faults;
+	if (found) {
+		*out = l->faults[i];
+		memmove(l->faults + i, l->faults + i + 1, (--l->n_faults - i) * sizeof *out);
+	}
+	AZ(pthread_mutex_unlock(&l->lock));
+	return found;
+}
+
 static int send_once(struct http_client *c, const struct request *r, struct buf *out, struct err *e)
 {
 	struct live *l = c->arg;
@@ -102,6 +168,8 @@ static int send_once(struct http_client *c, const struct request *r, struct buf 
 	};
 	int rv = http_client_call(c, &request, out, e);
 
+	if (c->status == 503)
+		note_problem(l, r->shard, c->problem);
 	free(path);
 	return rv;
 }
@@ -193,7 +261,7 @@ static void query_to_request(struct request *r, uint32_t shard, const struct aud
 		buf_printf(&b, "&count=%u", q->count);
 	if (q->node && (q->op == AUDIT_Q_RECORDS || q->op == AUDIT_Q_HASHES))
 		buf_printf(&b, "&node=%u", q->node);
-	*r = (struct request){ 0 };
+	*r = (struct request){ .shard = shard };
 	memcpy(r->path, b.data, b.len);
 	buf_release(&b);
 }
@@ -202,14 +270,6 @@ static int invalid_response(const struct live *l, const struct request *r, struc
 {
 	return err_set(e, ERR_UNAVAILABLE, "the response from %s/v1/audit/%s is malformed",
 		       l->config.servers[l->server], r->path);
-}
-
-static bool get_number(const json_t *object, const char *key, uint64_t *out)
-{
-	const json_t *v = json_object_get(object, key);
-
-	*out = (uint64_t)json_integer_value(v);
-	return json_is_integer(v) && *out <= TLOG_SIZE_MAX;
 }
 
 /* ---- Prefetching ------------------------------------------------------------------------- */

@@ -100,7 +100,7 @@ bool outcome_report(struct outcome *outcome, enum verdict verdict, const char *c
 {
 	va_list args;
 
-	if (outcome->check && outcome->verdict >= verdict)
+	if (outcome->check ? outcome->verdict >= verdict : outcome->verdict > verdict)
 		return false;
 	free(outcome->evidence);
 	*outcome = (struct outcome){ .verdict = verdict, .check = check, .offset = offset };
@@ -508,15 +508,16 @@ static json_t *summary_json(const struct audit_result *result, const json_t *sha
 	char restore[128] = "";
 
 	describe_last_restore(restore, sizeof restore, result);
+	for (size_t i = 0; i < json_array_size(findings); i++)
+		if (!strcmp(get_text(json_array_get(findings, i), "check"),
+			    finding_name(FINDING_EPOCH)))
+			snprintf(restore, sizeof restore, " The restore is accepted.");
 	switch (result_verdict(result)) {
 	case VERDICT_VERIFIED:
-		/* An accepted restore is the only finding that leaves this verdict. */
 		return text("%" PRIu64 " %s signed checkpoints, and every deletion is logged "
 			    "(shards read: %zu of %u).%s The log is complete up to %s.",
 			    records, records == 1 ? "record matches the" : "records match the",
-			    json_array_size(shards), result->tool->trust.shards,
-			    json_array_size(findings) ? " The restore is accepted." : restore,
-			    until);
+			    json_array_size(shards), result->tool->trust.shards, restore, until);
 	case VERDICT_DELETED:
 		return text("Retention has deleted records, and has logged that. The rest of the "
 			    "log is verified, and complete up to %s.",

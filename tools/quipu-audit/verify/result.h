@@ -33,7 +33,7 @@ struct outcome {
 
 struct shard_result {
 	struct outcome outcome;
-	struct outcome *replicas; /* The findings of --replicas; owned. */
+	struct outcome *replicas; /* The findings about single nodes; owned. */
 	unsigned n_replicas;
 
 	/* The latest checkpoint with valid signatures. signers_version is 0 if there is none. */

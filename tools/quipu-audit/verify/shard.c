@@ -607,11 +607,54 @@ static void verify(struct pass *p)
 	reader_release(&p->reader);
 }
 
+/* A node gets a further finding only if that is more severe. */
+static void add_node_finding(struct shard_result *s, const struct outcome *finding)
+{
+	for (unsigned i = 0; i < s->n_replicas; i++)
+		if (s->replicas[i].node == finding->node &&
+		    s->replicas[i].verdict >= finding->verdict)
+			return;
+	s->replicas = xrealloc(s->replicas, (s->n_replicas + 1) * sizeof *s->replicas);
+	s->replicas[s->n_replicas++] = *finding;
+}
+
+static bool is_unavailable(const struct outcome *outcome)
+{
+	return outcome->check && !strcmp(outcome->check, finding_name(FINDING_UNAVAILABLE));
+}
+
+/* Reports the faults that the nodes have named during a pass. Returns true if one of them explains
+ * why the pass could not read the shard. Damage is worth a finding even if a retry has succeeded,
+ * after an election or a repair, but a delay of the bucket is not. */
+static bool report_faults(struct pass *p)
+{
+	bool stuck = is_unavailable(&p->result->outcome), explained = false;
+	struct source_fault f;
+
+	while (source_take_fault(p->source, p->shard, &f)) {
+		struct outcome finding = { 0 };
+
+		if (f.in_bucket && !stuck)
+			continue;
+		outcome_report(&finding,
+			       stuck || p->v->tool->verify.replicas ? VERDICT_INCOMPLETE :
+								      VERDICT_VERIFIED,
+			       f.in_bucket ? "bucket" : "damaged",
+			       f.records.end ? f.records.first : FINDING_NO_OFFSET, "%s%s",
+			       f.in_bucket ? "" : "the replica is damaged: ", f.cause);
+		finding.offset_end = f.records.end;
+		finding.node = f.node;
+		add_node_finding(&p->v->result.shards[p->shard], &finding);
+		explained |= stuck && (!p->node || p->node == f.node);
+	}
+	return explained;
+}
+
 /* Repeats the checks of the records with those of one node. Earlier audits concern the checkpoint,
  * which is the same for all replicas. */
 static void verify_replica(struct verifier *v, uint32_t shard, uint16_t node)
 {
-	struct shard_result *total = &v->result.shards[shard], result = { 0 };
+	struct shard_result result = { 0 };
 	struct pass p = { .v = v,
 			  .source = v->tool->source,
 			  .shard = shard,
@@ -626,15 +669,13 @@ static void verify_replica(struct verifier *v, uint32_t shard, uint16_t node)
 	else
 		verify(&p);
 	free(result.outcome.evidence);
-	if (!result.outcome.check)
+	if (report_faults(&p) || !result.outcome.check)
 		return;
 	if (node < NODE_ID_LIMIT && result.outcome.verdict == VERDICT_INCOMPLETE && !result.records)
 		node_set_add(&v->unavailable, node);
 	result.outcome.node = node;
 	result.outcome.evidence = NULL;
-	total->replicas = xrealloc(total->replicas,
-				   (total->n_replicas + 1) * sizeof *total->replicas);
-	total->replicas[total->n_replicas++] = result.outcome;
+	add_node_finding(&v->result.shards[shard], &result.outcome);
 }
 
 void verify_shard(struct verifier *v, uint32_t shard)
@@ -648,7 +689,10 @@ void verify_shard(struct verifier *v, uint32_t shard)
 
 	free(p.result->outcome.evidence);
 	p.result->outcome = (struct outcome){ .verdict = VERDICT_VERIFIED };
+	p.result->n_replicas = 0;
 	verify(&p);
+	if (report_faults(&p))
+		p.result->outcome.check = NULL; /* The verdict stays. */
 	for (unsigned i = 0; v->tool->verify.replicas && i < p.reader.signers.n; i++)
 		verify_replica(v, shard, p.reader.signers.signer[i].node);
 }
