@@ -21,6 +21,7 @@
 #include <stdint.h>
 
 #define CONFLICTS_DIR "conflicts"
+#define CONFLICTS_TEMPORARY "conflicts.tmp" /* a file for that directory, while it is written */
 
 struct node;
 struct shard;

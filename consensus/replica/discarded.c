@@ -130,7 +130,7 @@ static void write_file(struct disk_work *w)
 	int rv = disk->ops->mkdir(disk, CONFLICTS_DIR, &d->error);
 
 	if (!rv)
-		rv = disk_replace_file(disk, d->path, CONFLICTS_DIR ".tmp", d->file.data,
+		rv = disk_replace_file(disk, d->path, CONFLICTS_TEMPORARY, d->file.data,
 				       d->file.len, &d->error);
 	d->error.code = rv ? rv : disk->ops->fsync_dir(disk, CONFLICTS_DIR, &d->error);
 }

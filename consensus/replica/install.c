@@ -75,6 +75,7 @@ void install_end(struct install *in)
 	}
 	AN(install_slot(s)->active == in);
 	install_slot(s)->active = NULL;
+	install_note_leftovers(s);
 	installer_of(in->node)->installs--;
 	install_free(in);
 }
@@ -539,6 +540,13 @@ static void on_timer(void *arg, uint64_t now_ms)
 		installer_of(n)->due_ms = now_ms + FREEZE_TICK_MS;
 }
 
+static void on_tick(void *arg, uint64_t now_ms)
+{
+	uint32_t shard = installer_of(arg)->next_shard++ % node_shard_count(arg);
+
+	install_clear_if_abandoned(node_shard(arg, shard), now_ms);
+}
+
 static uint64_t next_deadline_ms(void *arg)
 {
 	struct node *n = arg;
@@ -605,6 +613,7 @@ static void on_close(void *arg)
 static const struct subsystem_ops handlers = {
 	.deadline_ms = next_deadline_ms,
 	.timer = on_timer,
+	.tick = on_tick,
 	.close = on_close,
 };
 

@@ -54,6 +54,11 @@ bool install_abort_transfers(struct shard *s);
 /* Deletes the files of all generations below `generation`, on the helper thread. */
 void install_cleanup(struct shard *s, uint32_t generation);
 
+/* Returns true if the node has no files of the shard other than those of its healthy replica and
+ * those in CONFLICTS_DIR. Otherwise it starts to delete earlier generations, an unfinished transfer
+ * and the shard's quarantine, unless an installation is running. */
+bool install_clear_leftovers(struct node *n, uint32_t shard);
+
 /* Returns true while the shard installs a snapshot. */
 bool install_running(const struct shard *s);
 

@@ -43,12 +43,23 @@ struct install {
 	unsigned quarantine_id;	    /* 0 if nothing was quarantined */
 };
 
+/* The files of a shard that are not its replica's. Each value includes the earlier ones. */
+enum leftovers {
+	LEFTOVERS_NONE,
+	LEFTOVERS_OLD,	    /* earlier generations */
+	LEFTOVERS_TRANSFER, /* an unfinished installation */
+	LEFTOVERS_ALL,	    /* the quarantine */
+};
+
 /* The installer's state for one shard. */
 struct install_slot {
 	struct install *active;	      /* NULL if no installation is running */
 	struct snap_removal *removal; /* NULL if no cleanup is running */
 	uint64_t retry_ms;	      /* offers are ignored until this time */
 	bool last_was_corrupt;	      /* if so, local segments are not reused */
+	enum leftovers cleared;	      /* these are gone once `removal` has ended */
+	uint64_t abandoned_ms;	      /* from this time on, an unfinished transfer is deleted */
+	uint64_t removal_retry_ms;
 };
 
 #define DEFERRED_OFFERS_MAX 32
@@ -65,6 +76,7 @@ struct installer {
 	unsigned installs;  /* number of snapshot installations in progress */
 	uint64_t installed; /* completed */
 	uint64_t due_ms;
+	uint32_t next_shard; /* for install_clear_if_abandoned() */
 	struct install_slot shards[];
 };
 
@@ -80,6 +92,12 @@ static inline struct install_slot *install_slot(const struct shard *s)
 
 /* Ends and frees the installation, or defers that until its running job has finished. */
 void install_end(struct install *in);
+
+/* Reports that the shard may have new leftovers. */
+void install_note_leftovers(struct shard *s);
+
+/* Deletes the files of a transfer that has not been continued for a long time. */
+void install_clear_if_abandoned(struct shard *s, uint64_t now_ms);
 
 /* Handles a failure. A full disk or invalid data ends the installation; an I/O error is fatal. */
 void install_error(struct install *in, int status, const struct err *e);

@@ -19,6 +19,7 @@
 #include "log/snapshot/snapshot.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -256,6 +257,27 @@ static void delete_if_expired(void *arg, const char *name, bool is_dir)
 	snprintf(path, sizeof path, QUARANTINE_DIR "/%s", name);
 	if (!job->rv)
 		job->rv = job->disk->ops->unlink(job->disk, path, job->e);
+}
+
+static void delete_if_of_shard(void *arg, const char *name, bool is_dir)
+{
+	struct quarantine_job *job = arg;
+	unsigned shard;
+
+	if (sscanf(name, "%*6u-%4u-", &shard) == 1 && shard == job->shard)
+		delete_if_expired(job, name, is_dir);
+}
+
+int repair_clear_quarantine(struct disk *d, uint32_t shard, struct err *e)
+{
+	struct quarantine_job job = {
+		.disk = d, .shard = shard, .delete_through = UINT_MAX, .e = e
+	};
+	int rv = d->ops->list(d, QUARANTINE_DIR, delete_if_of_shard, &job, e);
+
+	if (rv)
+		return rv == ERR_NOT_FOUND ? 0 : rv;
+	return job.rv ? job.rv : d->ops->fsync_dir(d, QUARANTINE_DIR, e);
 }
 
 static int sync_file(struct disk *d, const char *path, struct err *e)

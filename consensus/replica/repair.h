@@ -55,6 +55,9 @@ bool repair_try_close(struct shard *s);
 int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, bool is_conflict,
 		      unsigned *n, struct err *e);
 
+/* Deletes the shard's files from quarantine/. Blocks, and returns 0 or a disk error. */
+int repair_clear_quarantine(struct disk *d, uint32_t shard, struct err *e);
+
 /* Returns the name of the current repair phase, or "" if the replica needs no repair. */
 const char *repair_state(const struct shard *s);
 

@@ -270,6 +270,8 @@ int shard_open(struct shard *s, struct err *e)
 		s->log_end = store_meta(shard_store(s))->next_offset;
 		rv = open_group(s, &cause);
 	}
+	if (!rv)
+		rv = store_delete_strays(shard_store(s), &cause);
 	if (rv == ERR_CORRUPT || rv == ERR_FAULTY || rv == ERR_CHECKSUM) {
 		const struct journal_shard *js = journal_shard(node_journal(n), id);
 

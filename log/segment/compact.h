@@ -4,8 +4,8 @@
  *
  * A compaction touches only files, and runs in steps on the helper thread while readers keep
  * using the old file. The new file has a higher generation, is verified by reading it back, and
- * takes effect with store_compaction_commit(). A partial file left by a crash is overwritten by
- * the next attempt. */
+ * takes effect with store_compaction_commit(). A partial file left by a crash is deleted by
+ * store_delete_strays(). */
 #ifndef QUIPU_LOG_SEGMENT_COMPACT_H
 #define QUIPU_LOG_SEGMENT_COMPACT_H
 

@@ -4,8 +4,10 @@
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
 #include "log/store/pending_deletes.h"
-#include "log/store/store_impl.h"
+#include "log/store/segments.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define KEY_LEN 12
@@ -89,6 +91,53 @@ void store_hold(struct store *s, bool on)
 {
 	AN(on || s->deletes->holds);
 	s->deletes->holds += on ? 1 : -1u;
+}
+
+struct stray_search {
+	struct store *store;
+	const char *dir;
+	bool found;
+	int status;
+	struct err *e;
+};
+
+static bool is_listed(struct store *s, uint64_t base, uint32_t gen)
+{
+	const struct segment *seg = segment_by_base(s, base);
+
+	for (uint32_t i = 0; i < s->deletes->n; i++)
+		if (s->deletes->list[i].base == base && s->deletes->list[i].gen == gen)
+			return true;
+	return seg && !seg->remote && seg->generation == gen;
+}
+
+static void delete_if_stray(void *arg, const char *name, bool is_dir)
+{
+	struct stray_search *x = arg;
+	struct disk *disk = x->store->disk;
+	char path[320];
+	uint64_t base;
+	uint32_t gen;
+
+	if (is_dir || x->status || sscanf(name, "%16" SCNx64 ".%" SCNu32, &base, &gen) != 2 ||
+	    is_listed(x->store, base, gen))
+		return;
+	snprintf(path, sizeof path, "%s/%s", x->dir, name);
+	x->status = disk->ops->unlink(disk, path, x->e);
+	x->found = true;
+}
+
+int store_delete_strays(struct store *s, struct err *e)
+{
+	char dir[48];
+	struct stray_search x = { .store = s, .dir = dir, .e = e };
+	int rv;
+
+	snprintf(dir, sizeof dir, "%s/seg", s->dir);
+	rv = s->disk->ops->list(s->disk, dir, delete_if_stray, &x, e);
+	if (rv || x.status || !x.found)
+		return rv ? rv : x.status;
+	return s->disk->ops->fsync_dir(s->disk, dir, e);
 }
 
 static bool load_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)

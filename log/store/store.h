@@ -172,6 +172,11 @@ uint32_t store_failed_deletes(const struct store *s);
  * requested compaction has deleted, and the obsolete files are gone too. */
 bool store_deletions_done(struct store *s, uint64_t end);
 
+/* Deletes the segment files that the state does not list, such as the output of a compaction that a
+ * crash has interrupted. No erasure would reach their payloads. Call it before the first append.
+ * Blocks, and returns 0 or a disk error. */
+int store_delete_strays(struct store *s, struct err *e);
+
 /* Acquires or releases a counted hold that prevents file deletion, for example while a snapshot
  * is sent. */
 void store_hold(struct store *s, bool on);

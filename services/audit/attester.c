@@ -1,8 +1,11 @@
 /* Signs and proposes the attestations of erasures. See attester.h. */
 #include "services/audit/attester.h"
 #include "base/minmax.h"
+#include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/fsm/erasure.h"
+#include "consensus/replica/conflict.h"
+#include "consensus/replica/install.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
 #include "consensus/tier/tier.h"
@@ -45,6 +48,18 @@ static void destroy_payloads(struct attester *a, struct fsm *m, uint64_t end)
 	}
 }
 
+/* The files in CONFLICTS_DIR may be the only copy of acknowledged messages, so only an operator
+ * deletes them. */
+static bool clear_other_files(struct attester *a, uint32_t shard)
+{
+	bool was_withheld = a->waits[shard].withheld;
+
+	a->waits[shard].withheld = conflict_files_exist(a->node);
+	if (a->waits[shard].withheld && !was_withheld)
+		log_event(LOG_WARN, "attestation_withheld", "shard=%u", shard);
+	return install_clear_leftovers(a->node, shard) && !a->waits[shard].withheld;
+}
+
 /* Returns false if the replica has payloads to destroy first. */
 static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_key *key)
 {
@@ -58,7 +73,8 @@ static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_k
 		return true;
 	destroy_payloads(a, m, end);
 	size = a->waits[m->shard].destroyed_end;
-	if (!size || audit_is_attested(m, node, size, set.version))
+	if (!size || audit_is_attested(m, node, size, set.version) ||
+	    !clear_other_files(a, m->shard))
 		return false;
 	msglog_attestation_put(&note, &set, size, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);

@@ -1,10 +1,11 @@
 /* Attests that this node's replicas have destroyed the payloads of erased accounts.
  *
  * Once a replica's segments reflect every deletion up to a RECORD_ERASE_COMMITTED, the node purges
- * its journal. It then signs an attestation (base/proto/msglog.h) and appends it to the shard's
- * log. One attestation covers all earlier erasures. The node repeats it for each new signer set, so
- * that one set is complete even if replicas move meanwhile. After a restart, it purges the journal
- * again. Call the functions from the node's event loop. */
+ * its journal, and deletes its other files of the shard. It then signs an attestation
+ * (base/proto/msglog.h) and appends it to the shard's log. One attestation covers all earlier
+ * erasures. The node repeats it for each new signer set, so that one set is complete even if
+ * replicas move meanwhile. After a restart, it purges the journal again. Call the functions from
+ * the node's event loop. */
 #ifndef QUIPU_SERVICES_AUDIT_ATTESTER_H
 #define QUIPU_SERVICES_AUDIT_ATTESTER_H
 
@@ -27,6 +28,7 @@ struct attester {
 		 * destroyed, and the one for which that is true once `purge_mark` is reached. */
 		uint64_t destroyed_end, purging_end;
 		uint64_t purge_mark; /* 0 unless the replica waits for a purge */
+		bool withheld;	     /* because of the files in CONFLICTS_DIR */
 		/* For the metric, in monotonic time: since when a due erasure has waited with this
 		 * erasure_committed_end(), and since when the replica has been unable to attest. */
 		uint64_t committed_end, commit_since_ms, attest_since_ms;

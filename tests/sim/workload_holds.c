@@ -5,12 +5,15 @@
 #include "base/assert.h"
 #include "consensus/fsm/erasure.h"
 #include "consensus/fsm/policy.h"
+#include "consensus/replica/conflict.h"
 #include "consensus/shard/shard.h"
+#include "log/store/files.h"
 #include "services/account/account.h"
 #include "services/audit/audit_fsm.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #define POLL_US 200000
 
@@ -116,7 +119,7 @@ static bool has_finished_erasures(struct run *r, unsigned node, struct fsm *m)
 		return false;
 	return !end ||
 	       (store_deletions_done(m->store, end) &&
-		(!r->auditor ||
+		(!r->auditor || conflict_files_exist(r->cluster.nodes[node].node) ||
 		 audit_is_attested(m, (uint32_t)node_id(r->cluster.nodes[node].node), end, 0)));
 }
 
@@ -148,6 +151,40 @@ static bool check_erased(void *arg, const struct record *rec)
 	return true;
 }
 
+struct file_check {
+	struct run *run;
+	struct fsm *fsm;
+	const char *dir;
+};
+
+/* No compaction reaches a file that is not part of the log. */
+static void check_file(void *arg, const char *name, bool)
+{
+	const struct file_check *c = arg;
+	struct store_segment seg = { 0 };
+	uint64_t base;
+	uint32_t generation;
+
+	if (sscanf(name, "%16" SCNx64 ".%" SCNu32, &base, &generation) != 2 ||
+	    base >= erasure_committed_end(c->fsm))
+		return;
+	for (uint32_t i = 0; i < store_segments(c->fsm->store) && seg.end <= base; i++)
+		store_segment_info(c->fsm->store, i, &seg);
+	if (seg.base != base || seg.generation != generation)
+		run_fail(c->run, "the stray file %s/%s has outlived an erasure", c->dir, name);
+}
+
+static void check_files(struct run *r, struct fsm *m)
+{
+	struct store_files files = store_files(m->store);
+	char dir[48];
+
+	snprintf(dir, sizeof dir, "%s/seg", files.dir);
+	if (store_deletions_done(m->store, erasure_committed_end(m)))
+		AZ(files.disk->ops->list(files.disk, dir, check_file,
+					 &(struct file_check){ r, m, dir }, NULL));
+}
+
 void hold_workload_check_end(struct run *r)
 {
 	for (unsigned i = 1; r->erased && i <= r->cluster.cfg.nodes; i++) {
@@ -158,9 +195,11 @@ void hold_workload_check_end(struct run *r)
 			struct fsm *m = node_local_fsm(sn->node, shard);
 
 			/* The copies of a cancelled move are deleted without an erasure. */
-			if (m && erasure_committed_end(m))
-				AZ(bucket_sim_read_log(&r->cluster.bucket, m->store, check_erased,
-						       r, NULL));
+			if (!m || !erasure_committed_end(m))
+				continue;
+			AZ(bucket_sim_read_log(&r->cluster.bucket, m->store, check_erased, r,
+					       NULL));
+			check_files(r, m);
 		}
 	}
 }

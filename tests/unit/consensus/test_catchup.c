@@ -8,6 +8,7 @@
 #include "consensus/replica/install.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/runtime/node_core.h"
+#include "log/snapshot/snapshot.h"
 #include "services/client.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
@@ -319,6 +320,29 @@ static void test_installed_snapshot_survives_power_failure(void **state)
 	stop_cluster();
 }
 
+static void test_abandoned_transfer_is_kept_for_reuse_and_then_deleted(void **)
+{
+	static const char path[] = "shards/0000-3/seg/0000000000000000.0.seg";
+	struct sim_cluster_config cfg = { .seed = 9, .nodes = NODES };
+	struct disk_file *file;
+	struct disk *disk;
+
+	start_catchup(&cfg, 1, 64 << 20);
+	disk = node_env(fx->cluster.nodes[LAGGING_NODE].node)->disk;
+	run_for(20 * SECOND);
+	assert_int_equal(install_completed_count(fx->cluster.nodes[LAGGING_NODE].node), 1);
+	assert_int_equal(snap_dir_create(disk, 0, 3, NULL), 0);
+	assert_int_equal(disk->ops->open(disk, path, DISK_WRITE | DISK_CREATE, &file, NULL), 0);
+	disk->ops->close(file);
+	run_for(300ull * SECOND);
+	assert_int_equal(disk->ops->open(disk, path, DISK_READ, &file, NULL), 0);
+	disk->ops->close(file);
+	run_for(330ull * SECOND);
+	assert_int_equal(disk->ops->open(disk, path, DISK_READ, &file, NULL), ERR_NOT_FOUND);
+	assert_int_equal(shards_caught_up(), 1);
+	stop_cluster();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -328,6 +352,7 @@ int main(void)
 		cmocka_unit_test(test_download_that_waits_for_the_rate_limit_does_not_time_out),
 		cmocka_unit_test(test_node_receives_leaderships_after_its_downloads),
 		cmocka_unit_test(test_installed_snapshot_survives_power_failure),
+		cmocka_unit_test(test_abandoned_transfer_is_kept_for_reuse_and_then_deleted),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -11,7 +11,7 @@
 static const char *const not_attested[] = {
 	"Backups that were made earlier.",
 	"Copies that the provider of a bucket keeps or replicates, if the log is stored there.",
-	"Files that a node has set aside after a fault, or has kept from an unfinished transfer.",
+	"Content that a node has received again after it signed, in a repair or a transfer.",
 	"The disks of nodes that had stopped being replicas, and disk blocks that were freed.",
 	"Copies from a cancelled slot move, on replicas that this audit has not read.",
 	"Attachments and the account's profile, which the cluster deletes outside the signed log.",
@@ -60,8 +60,9 @@ static json_t *describe_destruction(const struct erasure_status *s, const char *
 		add_sentence(
 			list,
 			"By %s, every replica of shard %u (%.*s) had signed that its log files, "
-			"including any in a bucket, and its journal no longer contain the content "
-			"of any message in the account's inbox.",
+			"including any in a bucket, set aside after a fault or left from a "
+			"transfer, and its journal no longer contain the content of any message in "
+			"the account's inbox.",
 			format_time(time, part->attested_s), part->shard, (int)nodes.len,
 			(const char *)nodes.data);
 		buf_release(&nodes);

@@ -239,9 +239,11 @@ static void check_reversions(struct doctor *d)
 			doctor_report(d, DOCTOR_DISPUTED, DOCTOR_ERROR, doctor_node_name(nd, name),
 				      "a peer's replica has another history");
 		if (json_is_true(json_object_get(nd->status, "conflicts")))
-			doctor_report(d, DOCTOR_CONFLICT, DOCTOR_ERROR, doctor_node_name(nd, name),
-				      "the records are kept in %s/conflicts",
-				      doctor_text_setting(nd, "node.data"));
+			doctor_report(
+				d, DOCTOR_CONFLICT, DOCTOR_ERROR, doctor_node_name(nd, name),
+				"the records are kept in %s/conflicts, and the node attests no "
+				"erasure until they are deleted",
+				doctor_text_setting(nd, "node.data"));
 	}
 }
 
