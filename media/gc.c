@@ -5,8 +5,10 @@
 #include "base/assert.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
+#include "consensus/fsm/policy.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
 #include "media/cdn/object_copy.h"
@@ -16,6 +18,7 @@
 #include "media/transfer/upload.h"
 #include "services/client.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -290,6 +293,36 @@ static void on_orphan_removed(struct media_store_call *sc, int status, const str
 	process_orphans(gc);
 }
 
+static uint32_t shard_of(const struct media_gc *gc, const uint8_t id[MEDIA_ID])
+{
+	return node_shard_of(gc->media->node, media_routing_key(id));
+}
+
+/* A restore or a recovery loses the rows of later uploads and held copies. An orphan's ID still
+ * shows the slot of its owner, so the file is kept while any account of that slot is held. */
+static bool may_be_held(const struct media_gc *gc, const uint8_t id[MEDIA_ID], const char *name)
+{
+	struct fsm *m;
+	struct bytes held;
+
+	if (gc->area != AREA_STORE || node_epoch(gc->media->node) == 1)
+		return false;
+	m = node_local_fsm(gc->media->node, shard_of(gc, id));
+	if (!m)
+		return true;
+	held = policy_held_keys(m);
+	for (size_t at = 0; at < held.len; at += sizeof(uint64_t)) {
+		uint64_t account = get_u64(held.data + at);
+
+		if (!media_id_matches_slot(id, account))
+			continue;
+		log_event(LOG_WARN, "media_orphan_held", "name=%s account=%016" PRIx64, name,
+			  account);
+		return true;
+	}
+	return false;
+}
+
 /* Deletes an orphan that the previous scan also found, and otherwise records it as a suspect.
  * Returns true if a store call was started, whose callback continues the scan. */
 static bool handle_orphan(struct media_gc *gc, const uint8_t id[MEDIA_ID])
@@ -306,6 +339,8 @@ static bool handle_orphan(struct media_gc *gc, const uint8_t id[MEDIA_ID])
 		return false;
 	}
 	media_id_format(name, id);
+	if (may_be_held(gc, id, name))
+		return false;
 	gc->info.orphans++;
 	metric_add_label(M_MEDIA_GC_DELETED, "orphan", 1);
 	log_event(LOG_INFO, "media_orphan_deleted", "name=%s location=%s", name,
@@ -359,11 +394,6 @@ static void on_states(void *arg, const struct media_get_states_response *res)
 		name[0] = 0;
 	}
 	process_orphans(gc);
-}
-
-static uint32_t shard_of(const struct media_gc *gc, const uint8_t id[MEDIA_ID])
-{
-	return node_shard_of(gc->media->node, media_routing_key(id));
 }
 
 /* Queries the states of the page's next names that belong to one shard, skipping shards that

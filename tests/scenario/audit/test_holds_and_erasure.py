@@ -13,7 +13,7 @@ from support.api.traffic import send
 from support.audit.forgery import read_bundle, sign_cut, write_bundle
 from support.audit.msglog import b64, load_key, root
 from support.audit.verify import DELETED, FAILED, NOT_ERASED, SETTINGS, VERIFIED, Auditor
-from support.node_state import files_containing, on_disk
+from support.node_state import files_containing, on_disk, segments
 from support.presets import FAST_RETENTION, running
 from support.programs import json_lines, run_program
 from support.server import AdminError, Cluster, metric
@@ -211,6 +211,38 @@ def test_no_file_of_any_node_has_a_payload_once_the_erasure_is_certified(work_di
                 for part in (body[:32], body[-32:]) for path in files_containing(n, part)] == []
 
 
+def test_copies_beside_the_replica_do_not_outlive_an_attestation(node, auditor):
+    erased, sender = device_in_shard(node, 0), device_in_shard(node, 1)
+    body = send_secret(node, sender, erased.account)
+    node.stop()
+    segment, = [path for path in segments(node) if body in path.read_bytes()]
+    other_shard = "quarantine/000002-0001-1-" + segment.name
+    for name in [f"quarantine/000001-0000-1-{segment.name}", other_shard, "conflicts.tmp",
+                 f"shards/0000-2/seg/{segment.name}",                   # an abandoned transfer
+                 f"shards/0000-1/seg/{segment.name[:16]}.7.seg"]:       # a compaction's output
+        (node.data / name).parent.mkdir(parents=True, exist_ok=True)
+        (node.data / name).write_bytes(b"other" if name == other_shard else body)
+    node.start().admin("account-erase", account=hex_id(erased))
+    await_state(auditor, erased, "complete")
+    assert files_containing(node, body) == [] and (node.data / other_shard).exists()
+
+
+def test_node_attests_nothing_until_its_conflicts_are_deleted(node, auditor):
+    erased, sender = device_in_shard(node, 0), device_in_shard(node, 1)
+    body = send_secret(node, sender, erased.account)
+    kept = node.data / "conflicts/discarded-0.entries"
+    kept.parent.mkdir()
+    kept.write_bytes(body)
+    node.admin("account-erase", account=hex_id(erased))
+    until(lambda: "event=attestation_withheld shard=0" in node.process.log or
+          erasures(auditor)[hex_id(erased)] == "complete", "the purge", interval=0.3)
+    until(lambda: metric(node, "erasure_stalled_seconds") > 0 or
+          erasures(auditor)[hex_id(erased)] == "complete", "the metric", interval=0.3)
+    assert "has not attested" in certify(auditor, erased, status=NOT_ERASED).stderr
+    kept.unlink()
+    await_state(auditor, erased, "complete")
+
+
 def test_stream_of_erasures_does_not_postpone_an_attestation(node, auditor):
     def erase_another():
         (account,), (sender,) = new_accounts(node, 2)
@@ -299,7 +331,7 @@ class Forger:
         self.log.records.append(last.changed(**{
             "kind": kind, "lamport": last.lamport + 1, "n": 0, "seq": 0, "payload": b"", **fields}))
 
-    def verify(self, status):
+    def verify(self, status, cut_age_s=0):
         """Verifies the log as of a week later."""
         self.log.rehash()
         note, time_s = self.log.checkpoint, int(time.time()) + 7 * 86400
@@ -307,7 +339,8 @@ class Forger:
         names = [line.split()[1] for line in note.signatures]
         note.signatures = [self.log_key.sign(name, note.text) if name == note.origin else
                            self.key.cosign(name, note.text, time_s) for name in names]
-        write_bundle(self.path, [self.log], sign_cut([self.log], time_s, self.log_key))
+        write_bundle(self.path, [self.log],
+                     sign_cut([self.log], time_s - cut_age_s, self.log_key))
         return self.auditor.verify("--bundle", self.path, status=status)
 
 
@@ -325,6 +358,7 @@ def test_only_a_hold_on_the_sender_justifies_a_remaining_payload(work_dir):
     records = forger.log.records
     forger.append(ERASE_DEFERRED, key=erased.account, sender=held.account)
     assert forger.verify(NOT_ERASED)["erasures"][0]["state"] == "overdue"
+    assert forger.verify(NOT_ERASED, cut_age_s=7 * 86400)["erasures"][0]["state"] == "overdue"
     # The recent release of an unrelated hold does not extend the deadline.
     placed, released = (r for r in records if r.kind == HOLD and r.key == unrelated.account)
     for change in placed, released:

@@ -7,6 +7,7 @@ import os
 import pytest
 
 from support.api.tus import Upload, new_account
+from support.audit.verify import Auditor, restore
 from support.node_state import actions, stored_files
 from support.presets import running
 from support.programs import run_program
@@ -95,6 +96,32 @@ def test_hold_keeps_expired_objects_and_those_of_an_erased_account(node):
     until(lambda: erased.get(reader).status == 404, "the erasure")
     assert held_names(node, account) == sorted(map(name_of, (erased, expired)))
     until(lambda: [len(names) for names in stored_files(node)] == [0, 2], "only the two copies")
+
+
+def test_restored_cluster_keeps_the_later_files_of_a_held_account(tmp_path):
+    with running(tmp_path / "data", ["media.gc_interval=1s", "media.orphan_scan_interval=1s",
+                                     f"media.path={tmp_path}/media"]) as node:
+        def stored():
+            return {f.name for f in (tmp_path / "media/objects").glob("*/*")}
+
+        auditor = Auditor(node, tmp_path)
+        (account, token), (_, other_token) = held_account(node), new_account(node)
+        earlier = Upload(node.address, token, os.urandom(1000)).upload_all()
+        backup = auditor.back_up("backup")
+        delete(earlier)
+        until(lambda: name_of(earlier) not in stored(), "the held copy")
+        Upload(node.address, token, os.urandom(1000)).upload_all()
+        kept = stored()
+        unrelated = Upload(node.address, other_token, os.urandom(1000)).upload_all()
+        restore(auditor, backup)
+        until(lambda: name_of(unrelated) not in stored(), "the deletion of the orphan")
+        passes = node.admin("media")["gc"]["passes"]
+        until(lambda: node.admin("media")["gc"]["passes"] > passes + 2, "two orphan scans")
+        assert stored() == kept and len(kept) == 2
+        for name in kept:
+            node.process.wait_line(f"event=media_orphan_held name={name} account={account}")
+        node.admin("account-hold", account=account, on=False)
+        until(lambda: not stored(), "the deletion after the release")
 
 
 def test_verify_and_export_detect_a_corrupt_copy(node, tmp_path):

@@ -85,17 +85,25 @@ static void verify_cluster(struct verifier *v, const struct finding *cut_finding
 		AZ(history_set_cut(&v->history, t->cut_text.data, t->cut_text.len, NULL));
 }
 
+/* A cut that is older than all checkpoints must not postpone a deadline. */
+static uint64_t source_time_s(const struct verifier *v)
+{
+	const struct tool *t = v->tool;
+	uint64_t signed_s = UINT64_MAX;
+
+	for (uint32_t i = t->first_shard; i < t->end_shard; i++)
+		signed_s = min_u64(signed_s, v->result.shards[i].complete_s);
+	return max_u64(signed_s, t->cut.n_shards ? t->cut.time_s : 0);
+}
+
 /* Judges the erasures as of the time of the source, so that an old bundle keeps its result. A
  * shard's finding names its latest overdue erasure. */
 static void check_erasures(struct verifier *v)
 {
 	struct audit_result *result = &v->result;
-	const struct tool *t = v->tool;
-	uint64_t now_s = t->cut.n_shards ? t->cut.time_s :
-					   result->shards[t->first_shard].complete_s;
 
 	free(result->erasures);
-	result->erasures = erasures_list(v->erasures, now_s * 1000, &result->n_erasures);
+	result->erasures = erasures_list(v->erasures, source_time_s(v) * 1000, &result->n_erasures);
 	for (size_t i = 0; i < result->n_erasures && result->erasures[i].state == ERASURE_OVERDUE;
 	     i++) {
 		const struct erasure_part *first = result->erasures[i].parts;
