@@ -1,7 +1,7 @@
 /* Applies retention commands on every replica.
  *
- * This code reads no segment. It trusts the leader's scan (consensus/retention/scan.h), provided that the
- * retention policy has not changed since the scan began. */
+ * This code reads no segment. It trusts the leader's scan (consensus/retention/scan.h), provided
+ * that the retention policy has not changed since the scan began. */
 #include "consensus/fsm/fsm_impl.h"
 #include "consensus/fsm/transfer.h"
 #include "log/store/tier.h"

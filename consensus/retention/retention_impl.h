@@ -1,4 +1,4 @@
-/* State shared by the scheduler (retention.c), the segment scan (scan.c) and compaction (compaction.c). */
+/* State shared by retention.c, scan.c and compaction.c. */
 #ifndef QUIPU_CONSENSUS_RETENTION_RETENTION_IMPL_H
 #define QUIPU_CONSENSUS_RETENTION_RETENTION_IMPL_H
 

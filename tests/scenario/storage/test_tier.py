@@ -276,7 +276,7 @@ def lose_object(node, bucket, body):
     lost, = (path for path in objects(bucket) if body in path.read_bytes())
     lost.unlink()
     node.start()
-    return int(node.process.wait_line(f"tier_object_missing object=\\S*{lost.name} .*end=(\\d+)")[1])
+    return int(node.process.wait_line(rf"tier_object_missing .*{lost.name} .*end=(\d+)")[1])
 
 
 def test_lost_segment_expires_and_is_trimmed_by_its_age(node, bucket):
