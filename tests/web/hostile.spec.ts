@@ -3,7 +3,7 @@ import type { Page } from '@playwright/test';
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
-import { breakRendering, Device, expect, introduce, message, POLL, test, write } from './lib';
+import { appOf, breakRendering, Device, expect, introduce, message, POLL, test, write } from './lib';
 
 const input = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
 const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
@@ -193,6 +193,34 @@ test('expired, sent and logged-out data does not remain in a tab', async ({
     await expect(button(first, 'Settings')).toBeVisible();
     await expect(first.getByText('Private', { exact: true })).toHaveCount(0);
   });
+});
+
+test('the search index leaves no words in the profile of a browser', async ({ newUser }) => {
+  const alice = await newUser('Alice', { persistent: true });
+  const words = ['cormorant', 'приветик', '我们明天见面', 'مرحبابك', 'नमस्कार'];
+  await (
+    await appOf(alice.page)
+  ).evaluate(
+    async ({ engine }, draft) => {
+      for (let i = 0; i < 300; i++) await engine.send(draft);
+    },
+    { conversation: alice.id, text: words.join(' ') },
+  );
+  await expect.poll(() => alice.engine.pendingCount()).toBe(0);
+  await alice.engine.updateSearchIndex();
+  for (const search of words)
+    expect((await alice.engine.getMessages({ search, limit: 1 })).items).toHaveLength(1);
+  await alice.context.close();
+  const stored = fs
+    .readdirSync(alice.server.dir, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile() && /browser-.*File System/.test(entry.parentPath))
+    .map((entry) => fs.readFileSync(path.join(entry.parentPath, entry.name)));
+  expect(stored.some((file) => file.includes('CREATE TABLE search_parts'))).toBe(true);
+  // The index holds sequences of three characters. Ciphertext has short ones by chance.
+  const needles = words
+    .flatMap((word) => [word, ...[...word].slice(2).map((_, i) => word.slice(i, i + 3))])
+    .filter((text) => Buffer.byteLength(text) >= 6);
+  expect(needles.filter((text) => stored.some((file) => file.includes(text)))).toEqual([]);
 });
 
 test('the server stores no plaintext from a browser', async ({ newUser }) => {

@@ -10,8 +10,10 @@ import re
 import shutil
 import signal
 import socket
+import sqlite3
 import subprocess
 import threading
+from contextlib import closing
 
 from support.client.users import FIRST_MESSAGE, Users, start_linking
 from support.programs import QUIPU, ctl, run
@@ -85,6 +87,24 @@ def test_plaintext_appears_neither_on_the_wire_nor_on_disk(fresh_node, work_dir)
     result = users.run("bob", "history", want=1)
     assert "master.key" in result.stderr and SECRET not in result.stdout
     tap.close()
+
+
+def test_search_index_leaves_no_words_in_the_files_of_a_device(node, work_dir):
+    words = ["Cormorant", "Boxkämpfer", "ПРИВЕТИК", "我们明天见面", "مرحبابك", "नमस्कार", "안녕하세요"]
+    users = Users(node, work_dir / "users")
+    users.run("alice", "send", "bob", stdin="\n".join(words * 50))
+    for word in words:
+        assert word in users.run("alice", "search", word).stdout
+    home = users.home / "alice"
+    (database,) = home.glob("*.db")
+    with closing(sqlite3.connect(database)) as db:
+        (part,) = db.execute("SELECT data FROM search_parts ORDER BY length(data) DESC").fetchone()
+    assert found_in(home, part[:16])
+    # The index holds sequences of three folded characters. Ciphertext has short ones by chance.
+    forms = {form for word in words for form in (word, word.casefold())}
+    grams = {form[i:i + 3] for form in forms for i in range(len(form) - 2)}
+    needles = {text.encode(code) for text in forms | grams for code in ("utf-8", "utf-32-le")}
+    assert not [needle for needle in needles if len(needle) >= 6 and found_in(home, needle)]
 
 
 def test_master_key_can_be_protected_by_a_passphrase(node, work_dir, monkeypatch):
