@@ -307,7 +307,9 @@ int quipu_delete_account(struct quipu *q, struct quipu_op *op);
 
 /* Move the account to another phone number, in the same two steps as a registration. Its contacts,
  * groups, keys and backup stay. Errors: as for those steps; QUIPU_ERR_DENIED unless this is the
- * primary device; QUIPU_ERR_EXISTS with the name "number-taken" if another account has it. */
+ * primary device; QUIPU_ERR_EXISTS with the name "number-taken" if another account has it. After
+ * "number-unconfirmed", a cancellation or a crash, the device learns the outcome in the background,
+ * and completes the change unless its verification has expired. */
 int quipu_change_number_start(struct quipu *q, const char *number, const char *language,
 			      const char *answer, struct quipu_op *op);
 int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_op *op);

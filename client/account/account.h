@@ -6,10 +6,19 @@
 #include "base/proto/keylog_proof.h"
 #include "client/runtime/runtime.h"
 
+#define VERIFICATION_MAX 600 /* characters in a verification ID */
+
+/* A request to move the account to a verified number. */
+struct number_change {
+	char number[QUIPU_NUMBER_SIZE];
+	char verification[VERIFICATION_MAX + 1];
+};
+
 struct account {
 	struct registration *registration; /* between quipu_register_start() and its completion */
 	struct pending_link *pending_link; /* between the steps of linking this device */
 	bool changing_devices;		   /* a device is being added or removed */
+	bool changing_number;		   /* an operation is sending the stored number_change */
 	bool offering_role;		   /* quipu_transfer_primary() is in progress */
 	struct {
 		bool running;
@@ -108,8 +117,12 @@ bool monitor_get_number(struct quipu *q, char e164[QUIPU_NUMBER_SIZE]);
 
 /* Makes the next audit start from the beginning. `number` is the account's, or empty. */
 void monitor_restart(struct quipu *q, const char *number);
-/* Audits another number from now on. */
+/* Audits another number from now on, and forgets the pending change. */
 void monitor_change_number(struct quipu *q, const char *number);
+/* Store and load the change of the number whose outcome is unknown. A change with empty strings
+ * stands for none, for which the getter returns false. */
+void monitor_set_pending_change(struct quipu *q, const struct number_change *change);
+bool monitor_get_pending_change(struct quipu *q, struct number_change *change);
 /* Pass the audits of this account to the next primary device. */
 void monitor_export(struct quipu *q, struct buf *out);
 void monitor_import(struct quipu *q, struct bytes exported);
@@ -143,6 +156,8 @@ const char *registration_number(const struct account *a);
  * registration continues. */
 int registration_choose_backup(struct quipu *q, const char *key,
 			       const struct backup_choice **choice, struct quipu_error *error);
+/* Repeats the pending change of the number in the background, if there is one. */
+void registration_resume_number_change(struct quipu *q);
 /* registration.c and link.c: wipe and free the state of an unfinished setup. */
 void registration_discard(struct account *a);
 void link_discard(struct account *a);

@@ -40,6 +40,7 @@ struct audit_op {
 	struct search_op base;
 	struct quipu_key_log **out; /* NULL for the daily audit */
 	bool started, complete;
+	bool repeated_change; /* see poll_audit() */
 	struct monitor_state state;
 	struct audit_progress *progress; /* of the current label; points into `state` */
 	struct buf entries;		 /* struct quipu_key_log_entry[], oldest first */
@@ -100,6 +101,27 @@ void monitor_change_number(struct quipu *q, const char *number)
 	restart(q, number, (struct monitor_state){ .keys = load_state(q).keys });
 }
 
+/* An audit becomes due, so that any holder of the device repeats the request (poll_audit()). */
+void monitor_set_pending_change(struct quipu *q, const struct number_change *change)
+{
+	const struct monitor_state old = load_state(q);
+	struct monitor_state state = old;
+
+	memcpy(state.next_number, change->number, sizeof state.next_number);
+	memcpy(state.verification, change->verification, sizeof state.verification);
+	state.audited_ms = 0;
+	restart(q, old.number, state);
+}
+
+bool monitor_get_pending_change(struct quipu *q, struct number_change *change)
+{
+	const struct monitor_state state = load_state(q);
+
+	memcpy(change->number, state.next_number, sizeof change->number);
+	memcpy(change->verification, state.verification, sizeof change->verification);
+	return *change->number;
+}
+
 void monitor_export(struct quipu *q, struct buf *out)
 {
 	const struct monitor_state state = load_state(q);
@@ -110,14 +132,17 @@ void monitor_export(struct quipu *q, struct buf *out)
 /* Reading the device lists again lets this device keep them for a restore. */
 void monitor_import(struct quipu *q, struct bytes exported)
 {
-	struct monitor_state old;
+	struct monitor_state old, state;
 
-	if (monitor_state_get(&old, exported.data, exported.len))
-		restart(q, old.number,
-			(struct monitor_state){ .evaluated = old.evaluated,
-						.keys.baseline = old.keys.baseline,
-						.directory = old.directory,
-						.listed = old.listed });
+	if (!monitor_state_get(&old, exported.data, exported.len))
+		return;
+	state = (struct monitor_state){ .evaluated = old.evaluated,
+					.keys.baseline = old.keys.baseline,
+					.directory = old.directory,
+					.listed = old.listed };
+	memcpy(state.next_number, old.next_number, sizeof state.next_number);
+	memcpy(state.verification, old.verification, sizeof state.verification);
+	restart(q, old.number, state);
 }
 
 /* ---- One label's history ----------------------------------------------------------------- */
@@ -524,6 +549,12 @@ static void poll_audit(struct runtime_op *common)
 	    (op->out && sessions_unlisted(q->sessions) &&
 	     sessions_lookup_pending(q->sessions, q->account)))
 		return;
+	/* After a change that this device has missed, the former number may have a new owner. */
+	if (!op->repeated_change)
+		registration_resume_number_change(q);
+	op->repeated_change = true;
+	if (q->account_module->changing_number)
+		return;
 	op->started = true;
 	op->restarts = q->account_module->monitor.restarts;
 	op->state = load_state(q);
@@ -544,6 +575,9 @@ static void poll_audit(struct runtime_op *common)
 	else if (runtime_replay_is_due(q)) /* the number may still have its previous holder */
 		runtime_op_fail(common, QUIPU_ERR_SERVER, "restoring", "%s: %s", op->base.action,
 				quipu_explain("restoring"));
+	else if (*op->state.next_number)
+		runtime_op_fail(common, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s: %s",
+				op->base.action, quipu_explain("number-unconfirmed"));
 	else
 		start_label(op, &op->state.keys);
 }

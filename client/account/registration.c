@@ -5,7 +5,10 @@
  * public keys, which creates the account or takes it over. A number with a registration lock also
  * requires the PIN. If the account has a backup, the server first returns its root, and changes
  * nothing until the user has opened or declined it. Nothing is stored until the account exists;
- * after a crash before that, the user simply registers again. */
+ * after a crash before that, the user simply registers again.
+ *
+ * A change of the number is stored before it is requested, and repeated until the server's response
+ * shows whether it was made. There is at most one such change, and one operation that sends it. */
 #include "base/alloc.h"
 #include "client/account/account.h"
 #include "client/e2ee/key_wrap.h"
@@ -15,7 +18,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define VERIFICATION_MAX 600 /* characters in a verification ID */
 #define ANSWER_MAX 2048
 #define LANGUAGE_MAX 35 /* RFC 5646, section 4.4.1 */
 #define CODE_DIGITS 6
@@ -50,6 +52,10 @@ struct register_op {
 	char answer[ANSWER_MAX + 1], pin[PIN_MAX + 1], name[QUIPU_NAME_MAX + 1];
 	char language[LANGUAGE_MAX + 1];
 	bool sent_pin;
+	/* The stages of a change of the number. */
+	bool awaits_turn;   /* the code is accepted, and nothing is being sent */
+	bool sending;	    /* this operation has set `changing_number` */
+	bool sends_earlier; /* the stored change is not the one that this operation has stored */
 	unsigned change_tries;
 };
 
@@ -537,55 +543,147 @@ int quipu_change_number_start(struct quipu *q, const char *number, const char *l
 		    start_verification(q, number, language, answer, user);
 }
 
-static void change_number(struct register_op *op);
-
-/* The request is idempotent. Only a response tells this device which number the account has. */
-static void on_number_changed(struct runtime_op *op, const struct runtime_response *r)
+static void stop_sending(struct register_op *op)
 {
-	bool unknown = !r->status || r->status >= 500;
+	if (op->sending)
+		op->base.common.q->account_module->changing_number = op->sending = false;
+	runtime_wake(op->base.common.q);
+}
 
-	if (r->ok) {
-		runtime_keep_seal(op->q, r->json);
-		monitor_change_number(op->q, registration_of(op)->number);
-		registration_discard(op->q->account_module);
-		runtime_op_succeed(op);
-	} else if (strcmp(r->problem, "exists") == 0) {
+/* Returns true if the response shows that the account has kept its former number. */
+static bool change_is_rejected(const struct register_op *op, const struct runtime_response *r)
+{
+	bool only_request = !op->sends_earlier && op->change_tries == 1;
+
+	return r->status == 404 || r->status == 409 ||
+	       (only_request && r->status >= 400 && r->status < 500);
+}
+
+static void report_rejection(struct runtime_op *op, const struct runtime_response *r,
+			     const char *number)
+{
+	if (strcmp(r->problem, "exists") == 0)
 		runtime_op_fail(op, QUIPU_ERR_EXISTS, "number-taken",
 				"cannot change the number: another account has %s; delete that "
 				"account first",
-				registration_of(op)->number);
-	} else if (unknown && ((struct register_op *)op)->change_tries < CHANGE_TRIES) {
-		change_number((struct register_op *)op);
-	} else if (((struct register_op *)op)->change_tries > 1) {
-		runtime_op_fail(op, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s",
-				quipu_explain("number-unconfirmed"));
-	} else {
+				number);
+	else
 		runtime_op_fail_response(op, r, "cannot change the number");
+}
+
+/* Records the outcome. The user's operation continues with its own change after an earlier one. */
+static void settle_change(struct register_op *op, const struct runtime_response *r)
+{
+	struct runtime_op *common = &op->base.common;
+	struct number_change change;
+
+	if (monitor_get_pending_change(common->q, &change) && r->ok) {
+		runtime_keep_seal(common->q, r->json);
+		monitor_change_number(common->q, change.number);
+	} else {
+		monitor_set_pending_change(common->q, &(struct number_change){ 0 });
+	}
+	stop_sending(op);
+	if (op->sends_earlier && op->on_verified) {
+		op->awaits_turn = true;
+	} else if (op->sends_earlier) {
+		runtime_op_succeed(common);
+	} else if (r->ok) {
+		registration_discard(common->q->account_module);
+		runtime_op_succeed(common);
+	} else {
+		report_rejection(common, r, change.number);
 	}
 }
 
-static void change_number(struct register_op *op)
-{
-	const struct runtime_request request = {
-		.method = "PUT",
-		.path = "/v1/accounts/me/number",
-		.json = json_pack("{s:s}", "verification",
-				  registration_of(&op->base.common)->verification),
-		.sign = true,
-		.delay_ms = op->change_tries * CHANGE_RETRY_MS
-	};
+static void send_change(struct register_op *op);
 
-	op->change_tries++;
+static void on_number_changed(struct runtime_op *common, const struct runtime_response *r)
+{
+	struct register_op *op = (struct register_op *)common;
+
+	if (r->ok || change_is_rejected(op, r))
+		settle_change(op, r);
+	else if (op->change_tries < CHANGE_TRIES)
+		send_change(op);
+	else
+		runtime_op_fail(common, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s",
+				quipu_explain("number-unconfirmed"));
+}
+
+/* The request is idempotent. Only a response tells this device which number the account has. */
+static void send_change(struct register_op *op)
+{
+	struct runtime_request request = { .method = "PUT",
+					   .path = "/v1/accounts/me/number",
+					   .sign = true,
+					   .delay_ms = op->change_tries++ * CHANGE_RETRY_MS };
+	struct number_change change;
+
+	monitor_get_pending_change(op->base.common.q, &change);
+	request.json = json_pack("{s:s}", "verification", change.verification);
+	op->base.common.q->account_module->changing_number = op->sending = true;
 	runtime_op_request(&op->base.common, &request, on_number_changed);
+}
+
+static void await_turn(struct register_op *op)
+{
+	op->awaits_turn = true;
+	runtime_wake(op->base.common.q);
+}
+
+static void poll_change(struct runtime_op *common)
+{
+	struct register_op *op = (struct register_op *)common;
+	const struct registration *reg = registration_of(common);
+	struct number_change change;
+
+	if (!op->awaits_turn || common->q->account_module->changing_number)
+		return;
+	op->awaits_turn = false;
+	op->change_tries = 0;
+	op->sends_earlier = monitor_get_pending_change(common->q, &change);
+	if (!op->sends_earlier) {
+		memcpy(change.number, reg->number, sizeof change.number);
+		memcpy(change.verification, reg->verification, sizeof change.verification);
+		monitor_set_pending_change(common->q, &change);
+	}
+	send_change(op);
+}
+
+static void release_change(struct runtime_op *common)
+{
+	struct register_op *op = (struct register_op *)common;
+
+	stop_sending(op);
+	if (op->on_verified)
+		release_op(common);
+}
+
+static const struct runtime_op_type change_type = { .size = sizeof(struct register_op),
+						    .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						    .poll = poll_change,
+						    .release = release_change };
+
+void registration_resume_number_change(struct quipu *q)
+{
+	struct number_change change;
+	struct register_op *op;
+
+	if (q->account_module->changing_number || !monitor_get_pending_change(q, &change))
+		return;
+	op = runtime_op_start(q, &change_type, NULL);
+	if (!op)
+		return;
+	op->sends_earlier = true;
+	send_change(op);
 }
 
 int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_op *user)
 {
-	static const struct runtime_op_type type = { .size = sizeof(struct register_op),
-						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
-						     .release = release_op };
-	struct register_op *op = check_code(q, code, user) ? NULL :
-							     runtime_op_start(q, &type, user);
+	struct register_op *op = check_code(q, code, user) ?
+					 NULL :
+					 runtime_op_start(q, &change_type, user);
 	struct quipu_error error;
 
 	if (!op)
@@ -593,7 +691,7 @@ int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_o
 	if (devices_require_primary(q, "change the number", &error))
 		account_op_fail(&op->base.common, &error);
 	else
-		submit_code(op, code, change_number);
+		submit_code(op, code, await_turn);
 	return QUIPU_OK;
 }
 

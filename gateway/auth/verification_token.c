@@ -125,7 +125,7 @@ bool verification_token_decrypt(const struct verification_key *k, const char *te
 							   k->aead);
 	if (valid) {
 		issued_s = get_u32(in + 8);
-		valid = issued_s <= now_s + 60 && issued_s + VERIFICATION_TTL_S > now_s;
+		t->expired = issued_s > now_s + 60 || issued_s + VERIFICATION_TTL_S <= now_s;
 		t->digits = get_u64(in);
 		derive_number_tag(k, t);
 		crypto_generichash(t->id, 16, b.data, RAW_LEN, k->id, 32);

@@ -25,6 +25,7 @@ struct verification_key;
 /* The contents of a decrypted token, and the values derived from them. */
 struct verification_token {
 	uint64_t digits; /* the phone number */
+	bool expired;	 /* or dated in the future; it then proves nothing */
 	uint8_t tag[16]; /* stands for the number in shards; the start of its OPRF output */
 	uint8_t mask[8]; /* the next bytes, which hide the account ID in contact discovery */
 	uint8_t id[16];	 /* identifies the verification at the shard */
@@ -44,7 +45,7 @@ void verification_number_tag(const struct verification_key *k, uint64_t digits, 
 void verification_token_create(const struct verification_key *k, uint64_t digits, uint64_t now_s,
 			       struct rand *rand, char out[VERIFICATION_TOKEN_LEN + 1]);
 
-/* Decrypts a token. Returns false if it is malformed, forged or expired. */
+/* Decrypts a token. Returns false if it is malformed or forged. The caller checks t->expired. */
 bool verification_token_decrypt(const struct verification_key *k, const char *text, uint64_t now_s,
 				struct verification_token *t);
 

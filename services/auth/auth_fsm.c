@@ -763,9 +763,15 @@ OP_HANDLER(auth_get_account)
 {
 	const struct auth_row *row = auth_row(m, req->caller.account);
 
+	res->linked = auth_is_linked(m, &req->caller);
 	if (row)
 		memcpy(res->tag, row->tag, 16);
-	res->linked = auth_is_linked(m, &req->caller);
+	if (row && !res->linked) {
+		uint64_t seen_ms = row->seen_ms;
+
+		res->registration = describe(m, req->caller.account, req->caller.device);
+		res->registration.issued_ms = seen_ms; /* a query has no time of its own */
+	}
 	return ST_OK;
 }
 

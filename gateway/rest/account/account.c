@@ -131,6 +131,18 @@ static void on_number_changed(void *arg, const struct auth_change_number_respons
 		reply_with_seal(r, &change->registration);
 }
 
+/* A device that has missed the response may repeat its request after the verification has expired,
+ * and must still learn whether the change was made. */
+static void confirm_earlier_change(struct http_req *r)
+{
+	const struct number_change *change = HTTP_STATE(r, number_change);
+
+	if (memcmp(change->old_tag, change->token.tag, 16) == 0)
+		reply_with_seal(r, &change->registration);
+	else
+		http_problem_status(r, ST_NOT_FOUND);
+}
+
 static void on_number_claimed(void *arg, const struct auth_claim_number_response *res)
 {
 	struct http_req *r = arg;
@@ -138,6 +150,10 @@ static void on_number_claimed(void *arg, const struct auth_claim_number_response
 	struct auth_change_number_request req = { .caller = rest_caller(r),
 						  .generation = res->generation };
 
+	if (res->status == ST_NOT_FOUND) {
+		confirm_earlier_change(r);
+		return;
+	}
 	if (res->status || res->account != r->claims.account) {
 		/* If the number belongs to another account, that account must be erased first. */
 		http_problem_status(r, res->status ? res->status : ST_EXISTS);
@@ -173,7 +189,11 @@ static void on_account_for_number_change(void *arg, const struct auth_get_accoun
 	if (!require_primary_device(r, res))
 		return;
 	memcpy(change->old_tag, res->tag, 16);
-	rest_call(r, contact_get_settings(&req, on_settings_loaded));
+	change->registration = res->registration;
+	if (change->token.expired)
+		confirm_earlier_change(r);
+	else
+		rest_call(r, contact_get_settings(&req, on_settings_loaded));
 }
 
 static void put_number(struct http_req *r)

@@ -42,7 +42,7 @@ static bool parse_verification(struct http_req *r, const char *text, struct veri
 
 	if (!rest_require_registration(r, r->context))
 		return false;
-	if (verification_token_decrypt(reg->key, text, now_s, t))
+	if (verification_token_decrypt(reg->key, text, now_s, t) && !t->expired)
 		return true;
 	http_problem_status(r, ST_NOT_FOUND);
 	return false;

@@ -15,6 +15,7 @@ from support.api.http_client import call
 from support.api.phones import code_reader
 from support.api.tus import Upload
 from support.client.users import GroupUsers, Program, link, security_alerts, transfer_primary
+from support.host.shim import Shim
 from support.host.terminal import Terminal
 from support.mocks.proxy import Proxy
 from support.server import Node
@@ -104,8 +105,8 @@ class Account:
 def start(work_dir):
     nodes = []
 
-    def start_node(*settings):
-        nodes.append(Node(work_dir / "data", [*SETTINGS, *settings]).start())
+    def start_node(*settings, wrap=()):
+        nodes.append(Node(work_dir / "data", [*SETTINGS, *settings], wrap=wrap).start())
         return Account(nodes[0], work_dir)
 
     yield start_node
@@ -451,6 +452,13 @@ def test_only_the_primary_device_s_key_can_destroy_a_backup(start):
     assert a.objects() == objects and a.objects("bob") == {}
 
 
+def enter_new_number(a, name, number):
+    terminal = Terminal(a.users.args(name, "account", "number", number))
+    terminal.expect("Enter the code sent to ")
+    terminal.type(code_reader(a.node)(number))
+    return terminal
+
+
 def test_changed_number_leads_to_the_account_and_its_backup(start):
     a = start()
     a.run("alice", "send", "bob", "hello")
@@ -458,9 +466,7 @@ def test_changed_number_leads_to_the_account_and_its_backup(start):
     a.users.register("carol", taken)
     a.number = next(NUMBERS)
     for number, want, text in (taken, 1, "another account"), (a.number, 0, "is now"):
-        terminal = Terminal(a.users.args("alice", "account", "number", number))
-        terminal.expect("Enter the code sent to ")
-        terminal.type(code_reader(a.node)(number))
+        terminal = enter_new_number(a, "alice", number)
         terminal.end(want)
         assert text in terminal.text()
     a.users.register("dave", former)
@@ -476,11 +482,55 @@ def test_change_of_number_is_repeated_until_it_is_confirmed(start):
     with closing(Proxy(a.node.address)) as proxy:
         a.users.register("carol", next(NUMBERS), gateway=f"ws://{proxy.address}")
         proxy.drops = lambda path: path.endswith("/number") and len(proxy.dropped) < 2
-        terminal = Terminal(a.users.args("carol", "account", "number", number))
-        terminal.expect("Enter the code sent to ")
-        terminal.type(code_reader(a.node)(number))
+        terminal = enter_new_number(a, "carol", number)
         terminal.end(0)
         assert len(proxy.dropped) == 2 and number in a.run("carol", "monitor").stdout
+
+
+def crash_while_changing_number(a, proxy, number, reaches_server):
+    """Kills Carol's client during its request, and makes sure that it gets no response."""
+    proxy.drops = lambda path: path.endswith("/number") and not reaches_server
+    proxy.withholds = lambda path: path.endswith("/number")
+    terminal = enter_new_number(a, "carol", number)
+    until(lambda: proxy.dropped or proxy.withheld, "the request")
+    os.kill(terminal.pid, signal.SIGKILL)
+    terminal.end(-signal.SIGKILL)
+    proxy.drops = proxy.withholds = lambda path: False
+
+
+@pytest.mark.parametrize("expires", [False, True], ids=["soon", "late"])
+@pytest.mark.parametrize("reaches_server", [False, True], ids=["unsent", "applied"])
+def test_change_of_number_survives_a_crash(start, work_dir, reaches_server, expires):
+    shim = Shim(work_dir / "shim")
+    a = start(wrap=shim.wrap if expires else ())
+    former, number = next(NUMBERS), next(NUMBERS)
+    with closing(Proxy(a.node.address)) as proxy:
+        a.users.register("carol", former, gateway=f"ws://{proxy.address}")
+        crash_while_changing_number(a, proxy, number, reaches_server)
+        if expires:
+            shim.set_clock(minutes=61)
+        kept, freed = (former, number) if expires and not reaches_server else (number, former)
+        if reaches_server:
+            a.users.register("dave", freed)
+        a.run("carol", "--sync", "history")
+        requests = proxy.paths.count("/v1/accounts/me/number")
+        assert kept in a.run("carol", "monitor").stdout
+        assert proxy.paths.count("/v1/accounts/me/number") == requests
+        if not reaches_server:
+            a.users.register("dave", freed)
+        assert a.users.account("dave") != a.users.account("carol")
+
+
+def test_rejected_change_of_number_does_not_hide_an_interrupted_one(start):
+    a = start()
+    number = next(NUMBERS)
+    with closing(Proxy(a.node.address)) as proxy:
+        a.users.register("carol", next(NUMBERS), gateway=f"ws://{proxy.address}")
+        crash_while_changing_number(a, proxy, number, reaches_server=True)
+        terminal = enter_new_number(a, "carol", a.number)
+        terminal.end(1)
+        assert "another account" in terminal.text()
+        assert number in a.run("carol", "monitor").stdout
 
 
 def test_deleting_the_account_deletes_its_backup_and_frees_its_number(start):

@@ -35,10 +35,11 @@ def _read_body(client, received):
 
 
 class Proxy:
-    """Forwards to `to` (HOST:PORT). Tests replace four hooks:
+    """Forwards to `to` (HOST:PORT). Tests replace five hooks:
 
     on_request(path)       runs before any request is handled
     drops(path)            returns true to close the connection instead; `dropped` gets the body
+    withholds(path)        returns true to discard a response of 200; `withheld` gets the path
     route(path)            may return another address for an intercepted request
     forge(path, response)  returns the JSON object to send to the client, or None for a 404
     """
@@ -47,9 +48,10 @@ class Proxy:
         self.to = to
         self.on_request = lambda path: None
         self.drops = lambda path: False
+        self.withholds = lambda path: False
         self.route = lambda path: None
         self.forge = lambda path, response: response
-        self.paths, self.dropped = [], []
+        self.paths, self.dropped, self.withheld = [], [], []
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
         threading.Thread(target=self._accept, daemon=True).start()
@@ -87,8 +89,11 @@ class Proxy:
             header = header.replace(b"\r\n", b"\r\nConnection: close\r\n", 1)
         server.sendall(header)
         client.settimeout(None)
-        threading.Thread(target=_forward, args=(server, client), daemon=True).start()
-        _forward(client, server)
+        threading.Thread(target=_forward, args=(client, server), daemon=True).start()
+        if self.withholds(path) and server.recv(12, socket.MSG_PEEK) == b"HTTP/1.1 200":
+            self.withheld.append(path)
+        else:
+            _forward(server, client)
 
     def _intercept(self, client, path, header):
         fields = dict(line.split(": ", 1) for line in

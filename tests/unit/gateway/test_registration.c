@@ -50,9 +50,11 @@ static void test_verification_tokens_are_authenticated_and_expire(void **state)
 	assert_true(verification_token_decrypt(same, text, 1000, &t));
 	assert_int_equal(t.digits, 46701234567);
 	assert_false(verification_token_decrypt(other, text, 1000, &u));
-	assert_true(verification_token_decrypt(k, text, 999 + VERIFICATION_TTL_S, &u));
-	assert_false(verification_token_decrypt(k, text, 1000 + VERIFICATION_TTL_S, &u));
-	assert_false(verification_token_decrypt(k, text, 900, &u)); /* issued in the future */
+	assert_true(verification_token_decrypt(k, text, 999 + VERIFICATION_TTL_S, &u) &&
+		    !u.expired);
+	assert_true(verification_token_decrypt(k, text, 1000 + VERIFICATION_TTL_S, &u) &&
+		    u.expired);
+	assert_true(verification_token_decrypt(k, text, 900, &u) && u.expired); /* in the future */
 	/* A second token for the same number has the same tag but a different ID. */
 	verification_token_create(k, 46701234567, 1000, &rand_real, second);
 	assert_string_not_equal(text, second);
