@@ -31,16 +31,18 @@ static bool is_corrupt(struct quipu *q, const struct msgrow *row)
 
 /* A history transfer has view-once messages without their content, and can overtake a record that
  * waits for its key. Such a record is behind the cursor, unlike a copy that an honest author
- * repeats. A server can make any record wait, so the identity key must match as well. */
+ * repeats. A server can make any record wait, so the identity key must match as well.
+ *
+ * Neither an import nor a view-once message of this account has an attachment. */
 static bool supplies_view_once(struct quipu *q, const struct msgrow *stored,
 			       const struct msgrow *row)
 {
-	return msgrow_is_spent(stored) && stored->author != q->account &&
-	       (stored->flags & (ROW_IMPORTED | ROW_PLAYED)) == ROW_IMPORTED &&
-	       row->kind == QUIPU_MESSAGE_VIEW_ONCE && row->n_attachments &&
-	       !(row->flags & ROW_IMPORTED) && row->conversation == stored->conversation &&
-	       controls_may_alter(stored, row->author, row->identity) &&
-	       row->inbox < delivery_cursor(q->engine);
+	bool lacks_content = msgrow_is_spent(stored) &&
+			     (stored->flags & (ROW_IMPORTED | ROW_PLAYED)) == ROW_IMPORTED;
+	bool has_content = row->kind == QUIPU_MESSAGE_VIEW_ONCE && row->n_attachments;
+
+	return lacks_content && has_content && row->conversation == stored->conversation &&
+	       row->identity == stored->identity && row->inbox < delivery_cursor(q->engine);
 }
 
 static bool may_replace(struct quipu *q, const struct msgrow *stored, const struct msgrow *row,

@@ -711,12 +711,17 @@ static void another_identity_key_cannot_fill_an_imported_message(void **state)
 	struct once o = new_once(BOB);
 
 	(void)state;
-	o.record.identity = 1;
-	import_once(&o);
-	advance_cursor(o.record.n + 1);
-	o.record.identity = 2;
-	deliver_once(&o);
-	assert_int_equal(view_state(&o), QUIPU_VIEW_ELSEWHERE);
+	/* The tag 0 stands for an unknown key. */
+	for (uint64_t tag = 0; tag < 2; tag++) {
+		teardown(NULL);
+		setup(NULL);
+		o.record.identity = tag;
+		import_once(&o);
+		advance_cursor(o.record.n + 1);
+		o.record.identity = 2;
+		deliver_once(&o);
+		assert_int_equal(view_state(&o), QUIPU_VIEW_ELSEWHERE);
+	}
 	o.record.identity = 1;
 	deliver_once(&o);
 	assert_int_equal(view_state(&o), QUIPU_VIEW_UNOPENED);
