@@ -315,7 +315,7 @@ uint64_t runtime_steady_ms(struct quipu *q);
  * clock if this process has not connected. */
 uint64_t runtime_server_time_ms(struct quipu *q);
 /* Returns the earlier of that time and the local clock, either of which can be years ahead. Use it
- * where a time that is too late would have a lasting effect. */
+ * where a time in the future would have a lasting effect. */
 uint64_t runtime_earliest_time_ms(struct quipu *q);
 
 /* ---- Credentials ------------------------------------------------------------------------- */

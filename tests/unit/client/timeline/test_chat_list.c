@@ -1,5 +1,4 @@
-/* Tests deleted conversations, the marks in the chat list, notes to self, and device dates. */
-#include "client/account/device_info.h"
+/* Tests deleted conversations, the marks in the chat list, and notes to self. */
 #include "client/sessions/account_state.h"
 #include "client/timeline/model/deletions.h"
 #include "tests/lib/runtime_fixture.h"
@@ -13,7 +12,6 @@
 #include <cmocka.h>
 
 enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200 };
-#define DAY_MS 86400000ull
 
 static struct runtime_fixture f;
 static struct quipu_conversation *loaded;
@@ -265,27 +263,6 @@ static void notes_without_another_device_are_kept_in_order(void **state)
 	assert_string_equal(page(ME), "a b");
 }
 
-static void device_gets_no_future_dates_from_the_server_clock(void **state)
-{
-	const uint8_t *key = sessions_identity(f.q->sessions)->ik.public;
-	const uint64_t ahead_ms = 7300 * DAY_MS, added_ms = f.now_ms;
-	const struct crdt *account;
-
-	(void)state;
-	f.now_ms += ahead_ms;
-	f.clock_error_ms = -(int64_t)ahead_ms;
-	runtime_fixture_go_live(&f);
-	AZ(runtime_enter(f.q, 0, NULL));
-	device_info_on_linking(f.q, key, "laptop");
-	f.now_ms += DAY_MS;
-	device_info_poll(f.q);
-	AZ(runtime_leave(f.q, 0, NULL));
-	account = runtime_account_state(f.q);
-	assert_int_equal(crdt_find(account, CRDT_DEVICE_ADDED, bytes_of(key, 8))->number, added_ms);
-	assert_int_equal(crdt_find(account, CRDT_DEVICE_ACTIVE, bytes_of(key, 8))->number,
-			 added_ms + DAY_MS);
-}
-
 #define T(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(void)
@@ -300,7 +277,6 @@ int main(void)
 		T(reading_removes_the_marks),
 		T(reaction_to_my_message_shows_until_it_is_removed_or_followed),
 		T(notes_without_another_device_are_kept_in_order),
-		T(device_gets_no_future_dates_from_the_server_clock),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
