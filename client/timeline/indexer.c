@@ -147,6 +147,7 @@ void indexer_run(struct quipu *q)
 {
 	struct indexer *x = q->timeline->indexer;
 	uint64_t now_us = clock_us(q->clock), changes = counter_get(q, COUNTER_CHANGES);
+	uint64_t pause_us;
 
 	if (!runtime_is_polling(q) || !may_have_hole(q, changes)) {
 		x->latest_us = 0;
@@ -162,5 +163,7 @@ void indexer_run(struct quipu *q)
 	if (!extend_index(q))
 		x->latest_us = 0;
 	runtime_flush_now(q);
-	x->resume_us = clock_us(q->clock) + (db_error(q->db) ? RETRY_US : PAUSE_US);
+	/* While rows keep arriving, most steps only build a partial segment again. */
+	pause_us = now_us < x->quiet_us ? QUIET_US : PAUSE_US;
+	x->resume_us = clock_us(q->clock) + (db_error(q->db) ? RETRY_US : pause_us);
 }

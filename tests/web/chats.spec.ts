@@ -375,3 +375,24 @@ test('the chat list, by mouse, touch and keyboard', async ({ newUser }) => {
     await expect(main.getByRole('article').last()).toContainText('one\ntwo');
   });
 });
+
+test('a slow chat list leaves the engine most of its time', async ({ newUser }) => {
+  const READ_MS = 400;
+  const { engine, id, page } = await newUser('Alice');
+  await engine.send({ conversation: id, text: 'Note' });
+  const starts = await page.evaluateHandle((delay) => {
+    const starts: number[] = [];
+    const post: (request: unknown) => void = Worker.prototype.postMessage;
+    Worker.prototype.postMessage = function (request) {
+      if (request.method !== 'getConversations') return post.call(this, request);
+      starts.push(performance.now());
+      setTimeout(() => post.call(this, request), delay);
+    };
+    return starts;
+  }, READ_MS);
+  // Each change of a setting makes the app read the whole list.
+  for (let on = true; (await starts.jsonValue()).length < 2; on = !on)
+    await engine.setPinned({ conversation: id, on });
+  const [first, second] = await starts.jsonValue();
+  expect(second - first).toBeGreaterThan(4 * READ_MS);
+});

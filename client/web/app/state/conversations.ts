@@ -8,7 +8,12 @@ import { withReadableName } from './peers';
 import { onSignIn } from './session';
 
 const REREAD_ALL_ABOVE = 50; // changed conversations
-const REREAD_ALL_PAUSE_MS = 300;
+
+/**
+ * Returns the pause between two reads of the whole list. The engine serves one call at a time, so
+ * with thousands of chats a fixed pause would leave it little time for a long sync.
+ */
+const pauseAfter = (readMs: number) => Math.min(5000, Math.max(300, 4 * readMs));
 
 /** Every change copies `byId`. With thousands of entries, a Map copies far faster than an object. */
 export const useConversations = create<{ loaded: boolean; byId: ReadonlyMap<Id, Conversation> }>(
@@ -31,6 +36,7 @@ async function refresh(ids: Id[] | null) {
     while (stale === 'all' || stale.size) {
       const batch = stale === 'all' ? [] : [...stale];
       const all = needsFullRead();
+      const start = performance.now();
       stale = new Set();
       const read = await (all
         ? engine.getConversations()
@@ -46,9 +52,8 @@ async function refresh(ids: Id[] | null) {
       const updated = new Map(byId);
       for (const c of list) updated.set(c.id, c);
       useConversations.setState({ loaded: loaded || all, byId: updated });
-      // During a long sync, reading the whole list continuously would slow both threads down.
       if (all && needsFullRead())
-        await new Promise((resolve) => setTimeout(resolve, REREAD_ALL_PAUSE_MS));
+        await new Promise((resolve) => setTimeout(resolve, pauseAfter(performance.now() - start)));
     }
   } catch (error) {
     showError(error);

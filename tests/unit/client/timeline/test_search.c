@@ -150,6 +150,22 @@ static void holder_indexes_in_the_background_after_a_pause(void **state)
 	assert_int_equal(segments(), 1);
 }
 
+/* Each step builds the partial segment again, which would slow down a long import. */
+static void indexing_yields_to_changes_that_never_pause(void **state)
+{
+	(void)state;
+	receive_filler(FILLER);
+	while (!segments()) {
+		receive_filler(1);
+		runtime_fixture_advance(&f, 1000);
+	}
+	for (int i = 0; i < 20; i++) {
+		receive_filler(FILLER);
+		runtime_fixture_advance(&f, 200);
+	}
+	assert_int_equal(counter_get(f.q, COUNTER_SEGMENTS), 3);
+}
+
 static void erasing_a_message_erases_its_segment(void **state)
 {
 	struct client_record deleted = receive(BOB, "deleted");
@@ -353,6 +369,7 @@ int main(void)
 		TEST(words_match_in_any_order_and_script),
 		TEST(index_lists_only_the_candidates),
 		TEST(holder_indexes_in_the_background_after_a_pause),
+		TEST(indexing_yields_to_changes_that_never_pause),
 		TEST(erasing_a_message_erases_its_segment),
 		TEST(index_follows_edits_and_their_rejection),
 		TEST(controls_without_effect_keep_the_index),
