@@ -449,6 +449,45 @@ test('a long timeline keeps its position', async ({ startServer, newUser }) => {
 
   const find = async (search: string) => (await alice.engine.getMessages({ search })).items[0].id;
 
+  const distanceToEnd = () =>
+    log(a).evaluate(async (list) => {
+      for (let i = 0; i < 3; i++) await new Promise(requestAnimationFrame);
+      return list.scrollHeight - list.scrollTop - list.clientHeight;
+    });
+
+  await test.step('a small scroll up lasts when rows above it grow', async () => {
+    await expect.poll(distanceToEnd).toBeLessThan(2);
+    await log(a).evaluate((list) => (list.scrollTop -= 20));
+    expect(await distanceToEnd()).toBeCloseTo(20, -0.5);
+    for (const padding of ['30px', '60px']) {
+      await log(a)
+        .getByRole('article')
+        .first()
+        .evaluate((row, padding) => (row.style.paddingTop = padding), padding);
+      expect(await distanceToEnd()).toBeCloseTo(20, -0.5);
+    }
+  });
+
+  await test.step('and when a message changes before the scroll event', async () => {
+    await log(a).press('End');
+    await expect.poll(distanceToEnd).toBeLessThan(2);
+    const delay = await log(a).evaluateHandle((list) => {
+      const delay = new AbortController();
+      const options = { capture: true, signal: delay.signal };
+      addEventListener('scroll', (event) => event.isTrusted && event.stopPropagation(), options);
+      list.scrollTop -= 20;
+      return delay;
+    });
+    await bob.engine.edit({
+      message: (await bob.engine.getMessages({ search: '[418]' })).items[0].id,
+      text: '[418] again',
+    });
+    await expect(numbered(418)).toContainText('again');
+    expect(await distanceToEnd()).toBeGreaterThan(18);
+    await delay.evaluate((delay) => delay.abort());
+    await log(a).press('End');
+  });
+
   await test.step('a quotation jumps to its message, which then stays in place', async () => {
     await alice.engine.send({ conversation: bob.id, text: 'Re', replyTo: await find('[100]') });
     await log(a).getByRole('button', { name: '[100]' }).click();

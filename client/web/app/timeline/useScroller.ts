@@ -83,6 +83,7 @@ class Scroller {
   private messages: MessageWindow;
   private observer: ResizeObserver;
   private lastTop = 0;
+  private lastDistance = 0; // to the end
   private settleTimer?: ReturnType<typeof setTimeout>;
   private trimTimer?: ReturnType<typeof setTimeout>;
   private highlighted = NEWEST;
@@ -132,11 +133,15 @@ class Scroller {
     const top = this.element.scrollTop;
     const movedUp = top < this.lastTop - 1;
     if (movedUp || top > this.lastTop) this.lastTop = top;
+    const distance = this.distanceToEnd();
+    // When rows above the visible ones grow, the list scrolls down without approaching its end.
+    const approached = distance <= 2 || distance < this.lastDistance - 1;
+    this.lastDistance = distance;
     if (!this.state.displayed || this.state.seeking) return;
-    const nearEnd = this.distanceToEnd() < END_WITHIN_PX;
+    const nearEnd = distance < END_WITHIN_PX;
     // Content that grows also increases the distance, but only the user moves the list up.
-    if (movedUp && this.distanceToEnd() > 2) this.update({ following: false });
-    else if (nearEnd) this.update({ following: true });
+    if (movedUp && distance > 2) this.update({ following: false });
+    else if (nearEnd && approached) this.update({ following: true });
     const first = this.visibleRows()[0]?.message;
     this.update({ nearEnd, day: first && !this.state.following ? startOfDay(first.timeMs) : 0 });
     this.rememberPlace();
@@ -152,6 +157,7 @@ class Scroller {
 
   onResize() {
     if (this.state.following) this.scrollToEnd();
+    else this.lastDistance = this.distanceToEnd();
     clearTimeout(this.settleTimer);
     this.settleTimer = setTimeout(() => this.settle(), SETTLE_MS);
   }
@@ -210,6 +216,8 @@ class Scroller {
   }
 
   private show(rows: Row[], target?: number) {
+    // A scroll is reported only with the next frame, and following the end would undo it.
+    if (this.state.following && this.element.scrollTop < this.lastTop - 1) this.onScroll();
     if (this.state.seeking && target === undefined) this.settle();
     const old = this.state.rows ?? [];
     const indexes = new Map(rows.map((row, i) => [row.key, i]));
