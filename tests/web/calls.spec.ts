@@ -380,11 +380,24 @@ test('a call follows its devices, shares the screen, and is listed', async ({
     await page.goBack();
     const video = page.getByRole('region', { name: /^Call with/ }).getByLabel(/^Video from/);
     await checkScreen(page, 'call-floating');
-    await video.hover();
-    await page.mouse.down();
-    await page.mouse.move(200, 600);
-    await page.mouse.up();
-    await expect.poll(async () => (await video.boundingBox())!.x).toBe(12);
+    const isOverConversation = async () => {
+      const [box, main] = await Promise.all(
+        [video, page.getByRole('main')].map((part) => part.boundingBox()),
+      );
+      return box!.x >= main!.x && box!.x + box!.width <= main!.x + main!.width;
+    };
+    for (const dir of ['rtl', 'ltr']) {
+      await page.evaluate((dir) => (document.dir = dir), dir);
+      expect(await isOverConversation()).toBe(true);
+    }
+    for (const dir of ['rtl', 'ltr']) {
+      await page.evaluate((dir) => (document.dir = dir), dir);
+      await video.hover();
+      await page.mouse.down();
+      await page.mouse.move(200, 600);
+      await page.mouse.up();
+      await expect.poll(async () => (await video.boundingBox())!.x).toBe(12);
+    }
     await button('Picture in picture').click();
     await expect.poll(() => page.evaluate('!!document.pictureInPictureElement')).toBe(true);
     await button('End call').click();

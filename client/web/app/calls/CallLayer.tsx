@@ -317,12 +317,12 @@ function Screen(props: Props) {
 
 /** The peer's video while the user chats. Dragging moves it to another corner. */
 function FloatingVideo({ stream, name }: { stream: MediaStream; name: string }) {
-  const [corner, setCorner] = useState({ left: document.dir === 'rtl', top: true });
+  const [corner, setCorner] = useState({ start: false, top: true });
   const [drag, setDrag] = useState<{ x: number; y: number; dx: number; dy: number }>();
   return (
     <div
       className="call-floating"
-      data-left={corner.left}
+      data-start={corner.start}
       data-top={corner.top}
       style={drag && { translate: `${drag.dx}px ${drag.dy}px` }}
       onPointerDown={({ target, currentTarget, pointerId, clientX: x, clientY: y }) => {
@@ -335,8 +335,9 @@ function FloatingVideo({ stream, name }: { stream: MediaStream; name: string }) 
       }
       onPointerUp={({ clientX: x, clientY: y }) => {
         if (!drag) return;
+        const start = document.dir === 'rtl' ? x > innerWidth / 2 : x < innerWidth / 2;
         if (Math.hypot(x - drag.x, y - drag.y) < DRAG_MIN_PX) minimize(false);
-        else setCorner({ left: x < innerWidth / 2, top: y < innerHeight / 2 });
+        else setCorner({ start, top: y < innerHeight / 2 });
       }}
       onLostPointerCapture={(e) => e.target === e.currentTarget && setDrag(undefined)}
     >
