@@ -110,10 +110,13 @@ def push(options):
 
 def web(options):
     """Measures the web app. It starts its own server, as the browser tests do."""
-    args = make_parser("web", web.__doc__,
-                       messages=(100_000, "size of the history")).parse_args(options)
+    parser = make_parser("web", web.__doc__, messages=(100_000, "size of the history"))
+    parser.add_argument("--search-only", action="store_true",
+                        help="stop after the history's transfer and the searches")
+    args = parser.parse_args(options)
     run("tests/web/node_modules/.bin/playwright", "test", "-c", "tests/web/bench", stdout=None,
-        env=dict(os.environ, QUIPU_BENCH_MESSAGES=str(args.messages), QUIPU_BUILD=str(BUILD)))
+        env=dict(os.environ, QUIPU_BENCH_MESSAGES=str(args.messages), QUIPU_BUILD=str(BUILD),
+                 QUIPU_BENCH_SEARCH_ONLY=str(int(args.search_only))))
 
 
 def saturation(options):

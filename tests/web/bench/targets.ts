@@ -8,12 +8,13 @@ import { appOf, expect, introduce, POLL, ROOT, test, type Device, type Server } 
 import { heapMeter, installProbe, longestTask } from './probe';
 
 const MESSAGES = Number(process.env.QUIPU_BENCH_MESSAGES ?? 100_000);
+const SEARCH_ONLY = process.env.QUIPU_BENCH_SEARCH_ONLY === '1';
 // An account can accept 4,500 contacts, and the sender of the backlog must be one of them.
 const CHATS = Math.min(4000, Math.max(10, Math.round(MESSAGES / 200)));
 const BACKLOG = Math.ceil(MESSAGES / 50);
 const CORPUS = path.resolve(ROOT, process.env.CORPUS ?? '');
 // The server accepts about one upload a second, so smaller files would only prolong the set-up.
-const BACKUP_FILES = Math.ceil(MESSAGES / 500);
+const BACKUP_FILES = Math.min(200, Math.ceil(MESSAGES / 500));
 const FILE_BYTES = 5e6;
 const PHOTOS = 8;
 const PATIENTLY = { intervals: [250], timeout: Math.max(600_000, 3 * MESSAGES) };
@@ -283,6 +284,7 @@ test('targets', async ({ startServer, newDevice }) => {
   await measureFirstLoad(alice);
   await measureLinking(alice, home);
   await measureSearch(alice);
+  if (SEARCH_ONLY) return report('targets_missed', missed);
   await noteHeap();
 
   const chats = await alice.engine.getConversations();
@@ -387,6 +389,7 @@ async function restore(device: Device, number: string, key: string, bytes: numbe
 }
 
 test('restore', async ({ startServer, newDevice }) => {
+  test.skip(SEARCH_ONLY);
   const server = await startServer({ ...UNLIMITED, 'media.objects': 100_000 });
   const number = server.newNumber();
   const key = await createBackup(server, await createHistory(server), number);
