@@ -3,7 +3,17 @@ import type { Page } from '@playwright/test';
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
-import { appOf, breakRendering, Device, expect, introduce, message, POLL, test, write } from './lib';
+import {
+  appOf,
+  breakRendering,
+  Device,
+  expect,
+  introduce,
+  message,
+  POLL,
+  test,
+  write,
+} from './lib';
 
 const input = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
 const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
