@@ -179,7 +179,7 @@ static void add_tree_row(struct backup_shard *s, uint64_t position, const struct
 				row->next - position };
 	struct tree_run *last = s->n_runs ? &s->runs[s->n_runs - 1] : NULL;
 
-	if (last && last->level == run.level && last->first + last->count == run.first &&
+	if (s->n_runs && last->level == run.level && last->first + last->count == run.first &&
 	    last->stride == run.stride && last->position + last->count * last->stride == position) {
 		last->count++;
 	} else if (s->n_runs < TREE_RUNS_MAX && run.level < 64) {
