@@ -95,15 +95,19 @@ static bool replica_converged(struct run *r, struct node *n, uint32_t shard)
 	const struct bucket_sim *b = &r->cluster.bucket;
 	struct store *store = node_local_fsm(n, shard)->store;
 	uint64_t now_ms = tier_cutoff_ms(n) + r->cluster.cfg.node.tier.age_ms, stored = 0;
+	struct tier_state state = store_tier_state(store);
+	/* A leader whose clock is behind its predecessor's does not repeat a tile's upload yet. */
+	uint64_t open_tile = state.open_kind == TIER_TILE ? state.number : 0;
 	struct tier_object o;
 
-	for (size_t i = 0; i < b->n; i++)
-		stored += is_in_shard(&b->objects[i], shard);
-	if (stored != store_tier_state(store).n_objects || store_next_eviction(store, &o))
+	for (const struct bucket_sim_object *it = b->objects; it < b->objects + b->n; it++)
+		stored += is_in_shard(it, shard) &&
+			  tier_parse_number(strchr(it->name, '/') + 1) != open_tile;
+	if (stored != state.n_objects || store_next_eviction(store, &o))
 		return false;
 	/* Until the first tile is uploaded, its size depends on the leader's settings. */
 	return !store_next_upload(store, now_ms, 0, &o) ||
-	       (o.kind == TIER_TILE && !store_tier_state(store).tile && !node_leads(n, shard));
+	       (o.kind == TIER_TILE && !state.tile && !node_leads(n, shard));
 }
 
 bool tier_workload_converged(struct run *r)
