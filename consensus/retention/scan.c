@@ -600,7 +600,8 @@ void retention_scan_remote(struct shard *s, uint32_t i, bool in_pass, struct buf
 	*summaries = (struct buf)BUF_INIT;
 }
 
-/* Assumes the worst: that the last record has the longest TTL, and that any hold covers it. */
+/* Assumes the worst: that the last record has the longest TTL, and that any hold covers it. The
+ * shard's last object stays, because only a listed object lets a sweep notice a wrong bucket. */
 void retention_scan_lost(struct shard *s, uint32_t i)
 {
 	struct retention_scan *scan = new_segment_scan(s, i, false);
@@ -611,7 +612,8 @@ void retention_scan_lost(struct shard *s, uint32_t i)
 		scan->n_live = 1;
 		scan->last_expiry_ms = last.time_ms + scan->ttl_ms;
 	} else if (!keep_for_readers(scan, &last)) {
-		scan->n_kept = policy_held_keys(shard_fsm(s)).len > 0;
+		scan->n_kept = policy_held_keys(shard_fsm(s)).len ||
+			       store_tier_state(shard_store(s)).n_objects == 1;
 	}
 	scan->complete = true;
 	act_on_findings(scan, node_now_ms(s->node));

@@ -305,6 +305,25 @@ def test_lost_segment_expires_and_is_trimmed_by_its_age(node, bucket):
     until(lambda: not metric(node, "tier_missing_objects"), "the metric")
 
 
+def test_empty_mount_point_does_not_pass_for_a_bucket_without_the_payload(node, bucket, work_dir):
+    auditor = Auditor(node, work_dir)
+    (alice,), (erased,) = new_accounts(node, 2)
+    secret, = fill(node, alice, erased, 1)
+    await_tiered(bucket, [node], secret)
+    node.stop()
+    away = bucket.rename(bucket.with_name("away"))
+    bucket.mkdir()
+    node.start().admin("retention-minimum", seconds=0)
+    node.admin("retention-ttl", seconds=1)
+    until(lambda: node.admin("account", account=hex_id(erased))["oldest"] == 2, "the expiry")
+    node.admin("account-erase", account=hex_id(erased))
+    until(lambda: metric(node, "erasure_stalled_seconds") > 4, "the metric")
+    assert node.admin("retention")["shards"][0]["remote_bytes"]
+    away.rename(bucket)
+    until(lambda: is_erased(auditor), "the attestation", interval=0.3)
+    assert not in_bucket(bucket, secret)
+
+
 def test_leader_with_local_files_replaces_a_lost_object(bucket):
     settings = [*TIERED, f"tier.location={bucket}", "placement.automatic=no"]
     with Cluster(shards=1, settings=settings) as cluster:
