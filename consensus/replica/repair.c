@@ -264,8 +264,11 @@ static void delete_if_of_shard(void *arg, const char *name, bool is_dir)
 	struct quarantine_job *job = arg;
 	unsigned shard;
 
-	if (sscanf(name, "%*6u-%4u-", &shard) == 1 && shard == job->shard)
-		delete_if_expired(job, name, is_dir);
+	if (sscanf(name, "%*6u-%4u-", &shard) != 1 || shard != job->shard)
+		return;
+	delete_if_expired(job, name, is_dir);
+	if (!job->rv)
+		log_event(LOG_WARN, "quarantine_deleted", "file=%s", log_quote(name));
 }
 
 int repair_clear_quarantine(struct disk *d, uint32_t shard, struct err *e)

@@ -3,6 +3,7 @@
  * row "number" holds the number of the next segment (u64). */
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
+#include "base/server/logf.h"
 #include "log/store/pending_deletes.h"
 #include "log/store/segments.h"
 
@@ -120,9 +121,10 @@ static void delete_if_stray(void *arg, const char *name, bool is_dir)
 	uint32_t gen;
 
 	if (is_dir || x->status || sscanf(name, "%16" SCNx64 ".%" SCNu32, &base, &gen) != 2 ||
-	    is_listed(x->store, base, gen))
+	    base >= x->store->meta.next_offset || is_listed(x->store, base, gen))
 		return;
 	snprintf(path, sizeof path, "%s/%s", x->dir, name);
+	log_event(LOG_INFO, "stray_file_deleted", "path=%s", log_quote(path));
 	x->status = disk->ops->unlink(disk, path, x->e);
 	x->found = true;
 }

@@ -173,8 +173,9 @@ uint32_t store_failed_deletes(const struct store *s);
 bool store_deletions_done(struct store *s, uint64_t end);
 
 /* Deletes the segment files that the state does not list, such as the output of a compaction that a
- * crash has interrupted. No erasure would reach their payloads. Call it before the first append.
- * Blocks, and returns 0 or a disk error. */
+ * crash has interrupted. No erasure would reach their payloads. Files beyond the end of the log
+ * stay: the journal normally rewrites them, and otherwise they may be the only copy. Call it before
+ * the first append. Blocks, and returns 0 or a disk error. */
 int store_delete_strays(struct store *s, struct err *e);
 
 /* Acquires or releases a counted hold that prevents file deletion, for example while a snapshot

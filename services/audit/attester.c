@@ -73,8 +73,10 @@ static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_k
 		return true;
 	destroy_payloads(a, m, end);
 	size = a->waits[m->shard].destroyed_end;
-	if (!size || audit_is_attested(m, node, size, set.version) ||
-	    !clear_other_files(a, m->shard))
+	if (!size || audit_is_attested(m, node, size, set.version))
+		return false;
+	/* A repetition for another signer set leaves the files that were set aside since. */
+	if (!audit_is_attested(m, node, size, 0) && !clear_other_files(a, m->shard))
 		return false;
 	msglog_attestation_put(&note, &set, size, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);

@@ -225,6 +225,28 @@ def test_copies_beside_the_replica_do_not_outlive_an_attestation(node, auditor):
     node.start().admin("account-erase", account=hex_id(erased))
     await_state(auditor, erased, "complete")
     assert files_containing(node, body) == [] and (node.data / other_shard).exists()
+    assert "event=stray_file_deleted" in node.process.log
+    assert "event=quarantine_deleted" in node.process.log
+
+
+def test_evidence_outlives_a_restart_and_the_repetition_of_an_attestation(node, auditor):
+    def attestations():
+        return len(json_lines(auditor.run("replay", *auditor.server(), "--format=jsonl", "--shard=0",
+                                          "--kind=attestation", status=(0, DELETED)).stdout))
+
+    erased = device_in_shard(node, 0)
+    node.admin("account-erase", account=hex_id(erased))
+    await_state(auditor, erased, "complete")
+    before = attestations()
+    node.stop()
+    evidence = [node.data / "quarantine/000001-0000-1-state.mdb",
+                node.data / f"shards/0000-1/seg/{1 << 30:016x}.0.seg"]  # beyond a reverted state
+    for path in evidence:
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("evidence")
+    ctl(node.start(), "shard", "split", "--count", "3", "--yes")        # changes the signer set
+    until(lambda: attestations() > before, "another attestation", interval=0.3)
+    assert all(path.exists() for path in evidence)
 
 
 def test_node_attests_nothing_until_its_conflicts_are_deleted(node, auditor):
