@@ -3,6 +3,8 @@
 
 import json
 import os
+import subprocess
+import threading
 import time
 
 import pytest
@@ -17,6 +19,7 @@ from support.node_state import files_containing, on_disk, segments
 from support.presets import FAST_RETENTION, running
 from support.programs import json_lines, run_program
 from support.server import AdminError, Cluster, metric
+from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
 FAST = [*SETTINGS, *FAST_RETENTION, "shards.count=2"]
@@ -263,6 +266,30 @@ def test_node_attests_nothing_until_its_conflicts_are_deleted(node, auditor):
     assert "has not attested" in certify(auditor, erased, status=NOT_ERASED).stderr
     kept.unlink()
     await_state(auditor, erased, "complete")
+
+
+def test_neither_an_idle_cluster_nor_an_old_shard_hides_an_overdue_erasure(work_dir):
+    deadline = ["--erasure-deadline", "4s"]
+    with running(work_dir / "data", [*SETTINGS, "shards.count=2", "retain.period=24h"]) as node:
+        auditor = Auditor(node, work_dir)
+        erased, sender = device_in_shard(node, 0), device_in_shard(node, 0)
+        send(node, sender, [(erased.account, b"secret")])
+        auditor.run("export", *auditor.server(), work_dir / "old")
+        node.admin("account-erase", account=hex_id(erased))
+        with subprocess.Popen([BUILD / "quipu-audit", "verify", "--trust", auditor.trust, "--json",
+                               "--follow", "--interval=1", *auditor.server(), *deadline],
+                              stdout=subprocess.PIPE, text=True) as follower:
+            timer = threading.Timer(WAIT_S, follower.kill)
+            timer.start()
+            overdue = any('"state":"overdue"' in line for line in follower.stdout)
+            timer.cancel()
+            follower.kill()
+        assert overdue
+        send(node, sender, [(sender.account, b"for a later checkpoint")])
+        auditor.run("export", *auditor.server(), work_dir / "new")
+    (old, old_cut), (new, _) = read_bundle(work_dir / "old"), read_bundle(work_dir / "new")
+    write_bundle(work_dir / "spliced", [new[0], old[1]], old_cut)
+    auditor.verify("--bundle", work_dir / "spliced", *deadline, status=NOT_ERASED)
 
 
 def test_stream_of_erasures_does_not_postpone_an_attestation(node, auditor):

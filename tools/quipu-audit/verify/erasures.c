@@ -23,6 +23,7 @@ struct shard_progress {
 	uint64_t size[MSGLOG_SIGNERS_MAX], time_s[MSGLOG_SIGNERS_MAX]; /* per member */
 	struct erasure_part **committed; /* the parts that await attestations */
 	size_t n_committed, cap;
+	uint64_t now_ms; /* see erasures_set_time() */
 };
 
 struct erasures {
@@ -252,6 +253,13 @@ enum finding_class erasures_add(struct erasures *x, struct reader *reader, const
 	return FINDING_NONE;
 }
 
+void erasures_set_time(struct erasures *x, uint32_t shard, uint64_t now_ms)
+{
+	struct shard_progress *progress = get_or_add(&x->shards, shard, sizeof *progress);
+
+	progress->now_ms = now_ms;
+}
+
 /* ---- States ------------------------------------------------------------------------------ */
 
 /* Returns true if holds justify all payloads in the inbox of a deferred erasure. */
@@ -282,17 +290,19 @@ static uint64_t latest_release_ms(const struct erasures *x, uint64_t account)
 }
 
 static struct erasure_status get_status(const struct erasures *x, uint64_t account,
-					const struct erasure_part *parts, uint64_t now_ms)
+					const struct erasure_part *parts)
 {
 	struct erasure_status s = { .account = account,
 				    .parts = parts,
 				    .payloads = (uintptr_t)map_get(&x->payloads, account) };
-	uint64_t due_from_ms = 0;
+	uint64_t due_from_ms = 0, now_ms = UINT64_MAX;
 	bool unfinished = false;
 
 	for (const struct erasure_part *part = parts; part; part = part->next) {
 		const struct held_account *held = map_get(&x->holds, part->held_by);
+		const struct shard_progress *progress = map_get(&x->shards, part->shard);
 
+		now_ms = min_u64(now_ms, progress->now_ms);
 		due_from_ms = max_u64(due_from_ms,
 				      max_u64(part->time_ms, held ? held->released_ms : 0));
 		if (part->step == PART_DEFERRED && (!x->knows_holds || is_held(x, part->held_by)))
@@ -321,13 +331,13 @@ static int by_urgency(const void *left, const void *right)
 	return (a->account > b->account) - (a->account < b->account);
 }
 
-struct erasure_status *erasures_list(const struct erasures *x, uint64_t now_ms, size_t *n)
+struct erasure_status *erasures_list(const struct erasures *x, size_t *n)
 {
 	struct erasure_status *list = xcalloc(x->parts.len + 1, sizeof *list);
 
 	*n = 0;
 	MAP_FOREACH(slot, &x->parts)
-		list[(*n)++] = get_status(x, slot->key, slot->val, now_ms);
+		list[(*n)++] = get_status(x, slot->key, slot->val);
 	qsort(list, *n, sizeof *list, by_urgency);
 	return list;
 }

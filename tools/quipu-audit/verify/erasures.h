@@ -50,9 +50,12 @@ enum finding_class erasures_add(struct erasures *x, struct reader *reader, const
 /* Adds only the payload of a record, such as one from another replica. */
 void erasures_count_payload(struct erasures *x, uint32_t shard, const struct record *r);
 
-/* Returns all erasures as of the Unix time now_ms, the most urgent and then the latest first. The
- * caller frees the array, which points into `x`. */
-struct erasure_status *erasures_list(const struct erasures *x, uint64_t now_ms, size_t *n);
+/* Sets the Unix time up to which the shard is complete. Its erasures are judged as of that time. */
+void erasures_set_time(struct erasures *x, uint32_t shard, uint64_t now_ms);
+
+/* Returns all erasures, the most urgent and then the latest first. The caller frees the array,
+ * which points into `x`. */
+struct erasure_status *erasures_list(const struct erasures *x, size_t *n);
 
 /* Appends a clause that gives the state and its cause. */
 void erasure_describe(struct buf *out, const struct erasure_status *status);

@@ -58,13 +58,17 @@ static bool add_shards(struct verifier *v)
 	return false;
 }
 
-/* A cut writes to every shard, so --follow keeps the previous one while the cluster is idle. */
+/* A cut writes to every shard, so --follow keeps the previous one while the cluster is idle. Only a
+ * new cut can show that an erasure has become overdue. */
 static bool needs_cut(const struct verifier *v)
 {
 	const struct tool *t = v->tool;
 
 	for (uint32_t i = 0; i < t->cut.n_shards; i++)
 		if (t->source->bounds[i].end != v->positions[i].next)
+			return true;
+	for (size_t i = 0; i < v->result.n_erasures; i++)
+		if (v->result.erasures[i].state == ERASURE_IN_PROGRESS)
 			return true;
 	return t->cut.n_shards != t->source->shards;
 }
@@ -85,25 +89,19 @@ static void verify_cluster(struct verifier *v, const struct finding *cut_finding
 		AZ(history_set_cut(&v->history, t->cut_text.data, t->cut_text.len, NULL));
 }
 
-/* A cut that is older than all checkpoints must not postpone a deadline. */
-static uint64_t source_time_s(const struct verifier *v)
-{
-	const struct tool *t = v->tool;
-	uint64_t signed_s = UINT64_MAX;
-
-	for (uint32_t i = t->first_shard; i < t->end_shard; i++)
-		signed_s = min_u64(signed_s, v->result.shards[i].complete_s);
-	return max_u64(signed_s, t->cut.n_shards ? t->cut.time_s : 0);
-}
-
 /* Judges the erasures as of the time of the source, so that an old bundle keeps its result. A
  * shard's finding names its latest overdue erasure. */
 static void check_erasures(struct verifier *v)
 {
 	struct audit_result *result = &v->result;
 
+	/* Neither an old cut nor another, old shard may postpone a deadline. */
+	for (uint32_t i = v->tool->first_shard; i < v->tool->end_shard; i++)
+		erasures_set_time(v->erasures, i,
+				  1000 * max_u64(result->shards[i].complete_s,
+						 v->tool->cut.n_shards ? v->tool->cut.time_s : 0));
 	free(result->erasures);
-	result->erasures = erasures_list(v->erasures, source_time_s(v) * 1000, &result->n_erasures);
+	result->erasures = erasures_list(v->erasures, &result->n_erasures);
 	for (size_t i = 0; i < result->n_erasures && result->erasures[i].state == ERASURE_OVERDUE;
 	     i++) {
 		const struct erasure_part *first = result->erasures[i].parts;
