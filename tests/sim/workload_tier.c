@@ -105,9 +105,9 @@ static bool replica_converged(struct run *r, struct node *n, uint32_t shard)
 			  tier_parse_number(strchr(it->name, '/') + 1) != open_tile;
 	if (stored != state.n_objects || store_next_eviction(store, &o))
 		return false;
-	/* Until the first tile is uploaded, its size depends on the leader's settings. */
+	/* Whether a tile is due depends on the leader's clock and settings. */
 	return !store_next_upload(store, now_ms, 0, &o) ||
-	       (o.kind == TIER_TILE && !state.tile && !node_leads(n, shard));
+	       (o.kind == TIER_TILE && !node_leads(n, shard));
 }
 
 bool tier_workload_converged(struct run *r)
