@@ -247,7 +247,7 @@ def test_evidence_outlives_a_restart_and_the_repetition_of_an_attestation(node, 
     for path in evidence:
         path.parent.mkdir(exist_ok=True)
         path.write_text("evidence")
-    ctl(node.start(), "shard", "split", "--count", "3", "--yes")        # changes the signer set
+    ctl(node.start(), "shard", "split", "--count", "3")     # changes the signer set
     until(lambda: attestations() > before, "another attestation", interval=0.3)
     assert all(path.exists() for path in evidence)
 
