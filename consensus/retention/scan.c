@@ -20,7 +20,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define BACKOFF_MAX 64 /* maximum scan periods between two scans of a segment */
+#define BUSY_RETRY_MS 100
+#define BUSY_RETRIES_MAX 50 /* of one proposal; the other shards wait meanwhile */
+#define BACKOFF_MAX 64	    /* maximum scan periods between two scans of a segment */
 #define KEPT_RESCAN_MAX_MS (7 * 86400 * 1000ull)
 #define BLOCKED_PASS_PERIODS 8 /* scan periods after a pass that could not finish an erasure */
 
@@ -63,6 +65,8 @@ struct retention_scan {
 	size_t chunk; /* bytes of `summaries` in the proposal */
 	bool proposed, has_result, bits_done;
 	int result;
+	unsigned busy_retries;
+	uint64_t retry_ms; /* when it is repeated after ERR_BUSY */
 };
 
 /* ---- Ending a scan ----------------------------------------------------------------------- */
@@ -136,6 +140,7 @@ static void on_result(struct shard_call *c, int status, const struct fsm_result 
 
 	scan->has_result = true;
 	scan->result = status ? status : r->status ? ERR_INVALID : 0;
+	scan->retry_ms = node_now_ms(scan->node) + BUSY_RETRY_MS;
 	retention_of(scan->node)->due_ms = 0;
 }
 
@@ -298,6 +303,15 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 {
 	enum retain_op op = scan->cmd.retain.op;
 
+	/* Starting over may never end, because the scan's own summaries can make the shard busy. */
+	if (scan->result == ERR_BUSY && scan->busy_retries < BUSY_RETRIES_MAX) {
+		if (now_ms >= scan->retry_ms) {
+			scan->busy_retries++;
+			propose(scan, op);
+		}
+		return;
+	}
+	scan->busy_retries = 0;
 	scan->proposed = false;
 	if (op == RETAIN_COLD) {
 		scan->cools = false;

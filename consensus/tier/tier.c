@@ -27,6 +27,7 @@
 #define POLL_MS 500 /* between two searches for a job in a shard that had none */
 #define RETRY_MIN_MS 500
 #define RETRY_MAX_MS 30000
+#define COMMIT_ATTEMPTS_MAX 250 /* one per tick, while the shard is busy */
 #define READ_RETRY_MS 1000
 #define SWEEP_PERIODS 30	 /* scan periods between sweeps if no object has become obsolete */
 #define FAILURE_MEMORY_MS 600000 /* A failed read that is not repeated counts for this long. */
@@ -52,6 +53,8 @@ struct job {
 	struct tier_object old;
 	struct buf content;
 	struct shard_call call;
+	unsigned commit_attempts;
+	bool commit_is_due;
 
 	struct sweep sweep;
 	uint64_t erased_end; /* tier_shard.wanted_end at the start of the sweep */
@@ -264,6 +267,10 @@ static void on_committed(struct shard_call *c, int status, const struct fsm_resu
 	struct tier *t = c->arg;
 	const struct tier_object *o = &t->job.object;
 
+	if (status == ERR_BUSY && ++t->job.commit_attempts < COMMIT_ATTEMPTS_MAX) {
+		t->job.commit_is_due = true;
+		return;
+	}
 	if (status || r->status) {
 		abandon_job(t);
 		return;
@@ -515,6 +522,11 @@ static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct tier *t = arg;
 
+	if (t->job.commit_is_due) {
+		t->job.commit_is_due = false;
+		if (resume_job(t))
+			propose(t, RETAIN_UPLOADED, on_committed);
+	}
 	start_next_job(t);
 	if (now_ms < t->read_retry_ms)
 		return;
