@@ -132,7 +132,8 @@ static void on_number_changed(void *arg, const struct auth_change_number_respons
 }
 
 /* A device that has missed the response may repeat its request after the verification has expired,
- * and must still learn whether the change was made. */
+ * and must still learn whether the change was made. A 404 could not show that, because it also
+ * results from a gateway without registration, or from an ingress. */
 static void confirm_earlier_change(struct http_req *r)
 {
 	const struct number_change *change = HTTP_STATE(r, number_change);
@@ -140,7 +141,7 @@ static void confirm_earlier_change(struct http_req *r)
 	if (memcmp(change->old_tag, change->token.tag, 16) == 0)
 		reply_with_seal(r, &change->registration);
 	else
-		http_problem_status(r, ST_NOT_FOUND);
+		http_problem_status(r, ST_NOT_VERIFIED);
 }
 
 static void on_number_claimed(void *arg, const struct auth_claim_number_response *res)
@@ -150,7 +151,7 @@ static void on_number_claimed(void *arg, const struct auth_claim_number_response
 	struct auth_change_number_request req = { .caller = rest_caller(r),
 						  .generation = res->generation };
 
-	if (res->status == ST_NOT_FOUND) {
+	if (res->status == ST_NOT_FOUND || res->status == ST_NOT_VERIFIED) {
 		confirm_earlier_change(r);
 		return;
 	}

@@ -632,6 +632,21 @@ def test_number_returns_to_its_last_owner(site, former_owner_first):
     assert [site.find(NUMBER), site.find(OTHER_NUMBER)] == [owner.account, former.account]
 
 
+def test_late_confirmation_of_a_change_of_number_has_a_seal_for_the_new_number(site):
+    address = site.node.address
+    owner, new_number = site.phone(NUMBER).register(address), site.phone(OTHER_NUMBER)
+    site.back_up()
+    new_number.verify(address)
+    assert owner.change_number(address, new_number.verification).status == 200
+    # The shard does not know this verification, as if it had expired.
+    unknown = call(address, "POST", "/v1/verification", {"number": OTHER_NUMBER})["id"]
+    seal = owner.change_number(address, unknown)["seal"]
+
+    site.restore()
+    assert site.replay(seal=seal).status == 204
+    assert site.find(OTHER_NUMBER) == owner.account
+
+
 def test_seal_is_useless_after_a_removal_an_erasure_or_a_later_registration(site):
     kept = site.phone("+4915112345603").register(site.node.address)
     site.back_up()
