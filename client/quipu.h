@@ -309,7 +309,8 @@ int quipu_delete_account(struct quipu *q, struct quipu_op *op);
  * groups, keys and backup stay. Errors: as for those steps; QUIPU_ERR_DENIED unless this is the
  * primary device; QUIPU_ERR_EXISTS with the name "number-taken" if another account has it. After
  * "number-unconfirmed", a cancellation or a crash, the device learns the outcome in the background,
- * and completes the change unless its verification has expired. */
+ * and completes the change unless its verification has expired. It then reports the security event
+ * "number-moved" or "number-kept". */
 int quipu_change_number_start(struct quipu *q, const char *number, const char *language,
 			      const char *answer, struct quipu_op *op);
 int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_op *op);
@@ -767,9 +768,10 @@ enum quipu_event_type {
 	QUIPU_EVENT_TYPING,   /* account `id` is typing in `conversation`, until `time_ms` */
 	/* The user should know about account or group `id`. `error` has the text, and one of the
 	 * names "identity-changed", "devices-changed", "alarm", "group-conflict", "number-changed",
-	 * "server-restored", "keys-withdrawn", "not-linked", "unreadable" and "approval". Every
-	 * open process receives all of them except "devices-changed" and the last three. If none
-	 * has an event callback, they wait for the next one that does. */
+	 * "number-moved", "number-kept", "server-restored", "keys-withdrawn", "not-linked",
+	 * "unreadable" and "approval". Every open process receives all of them except
+	 * "devices-changed" and the last three. If none has an event callback, they wait for the
+	 * next one that does. */
 	QUIPU_EVENT_SECURITY,
 	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
 	QUIPU_EVENT_WARNING, /* `id` is the message whose file could not be forwarded, or 0 */

@@ -18,7 +18,6 @@ struct account {
 	struct registration *registration; /* between quipu_register_start() and its completion */
 	struct pending_link *pending_link; /* between the steps of linking this device */
 	bool changing_devices;		   /* a device is being added or removed */
-	bool changing_number;		   /* an operation is sending the stored number_change */
 	bool offering_role;		   /* quipu_transfer_primary() is in progress */
 	struct {
 		bool running;
@@ -156,8 +155,16 @@ const char *registration_number(const struct account *a);
  * registration continues. */
 int registration_choose_backup(struct quipu *q, const char *key,
 			       const struct backup_choice **choice, struct quipu_error *error);
-/* Repeats the pending change of the number in the background, if there is one. */
-void registration_resume_number_change(struct quipu *q);
+/* Returns true while an operation of the user registers or changes the number. Only that operation
+ * may then send and settle the pending change. */
+bool registration_is_running(const struct account *a);
+/* Sends the pending change of the number as the request of `op`. It is idempotent. */
+void registration_send_change(struct runtime_op *op, uint32_t delay_ms,
+			      void (*done)(struct runtime_op *op,
+					   const struct runtime_response *r));
+/* If the response shows the outcome of an interrupted change, records it, reports it in a security
+ * event, and returns true. */
+bool registration_settle_change(struct quipu *q, const struct runtime_response *r);
 /* registration.c and link.c: wipe and free the state of an unfinished setup. */
 void registration_discard(struct account *a);
 void link_discard(struct account *a);

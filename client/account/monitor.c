@@ -40,7 +40,7 @@ struct audit_op {
 	struct search_op base;
 	struct quipu_key_log **out; /* NULL for the daily audit */
 	bool started, complete;
-	bool repeated_change; /* see poll_audit() */
+	bool repeated_change; /* see repeat_change() */
 	struct monitor_state state;
 	struct audit_progress *progress; /* of the current label; points into `state` */
 	struct buf entries;		 /* struct quipu_key_log_entry[], oldest first */
@@ -101,7 +101,8 @@ void monitor_change_number(struct quipu *q, const char *number)
 	restart(q, number, (struct monitor_state){ .keys = load_state(q).keys });
 }
 
-/* An audit becomes due, so that any holder of the device repeats the request (poll_audit()). */
+/* An audit becomes due, so that any holder of the device repeats the request (poll_audit()). The
+ * attempt that this aborts has not failed. Only the user can cause it, so the count starts anew. */
 void monitor_set_pending_change(struct quipu *q, const struct number_change *change)
 {
 	const struct monitor_state old = load_state(q);
@@ -110,6 +111,7 @@ void monitor_set_pending_change(struct quipu *q, const struct number_change *cha
 	memcpy(state.next_number, change->number, sizeof state.next_number);
 	memcpy(state.verification, change->verification, sizeof state.verification);
 	state.audited_ms = 0;
+	state.attempts = 0;
 	restart(q, old.number, state);
 }
 
@@ -533,6 +535,26 @@ static void finish_label(struct audit_op *op)
 	check_next_label(&op->base, NULL);
 }
 
+static void on_change_repeated(struct runtime_op *common, const struct runtime_response *r)
+{
+	if (!is_obsolete((struct audit_op *)common) &&
+	    !registration_is_running(common->q->account_module))
+		registration_settle_change(common->q, r);
+	resume_audit(common);
+}
+
+/* An audit sends one request, even if it is suspended. Two processes could otherwise take the
+ * device from each other for as long as the server withholds the response. */
+static void repeat_change(struct audit_op *op)
+{
+	if (op->repeated_change)
+		runtime_op_fail(&op->base.common, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s: %s",
+				op->base.action, quipu_explain("number-unconfirmed"));
+	else
+		registration_send_change(&op->base.common, 0, on_change_repeated);
+	op->repeated_change = true;
+}
+
 /* An audit for the user covers the whole history, and leaves the daily one's progress alone. */
 static void poll_audit(struct runtime_op *common)
 {
@@ -549,15 +571,11 @@ static void poll_audit(struct runtime_op *common)
 	    (op->out && sessions_unlisted(q->sessions) &&
 	     sessions_lookup_pending(q->sessions, q->account)))
 		return;
-	/* After a change that this device has missed, the former number may have a new owner. */
-	if (!op->repeated_change)
-		registration_resume_number_change(q);
-	op->repeated_change = true;
-	if (q->account_module->changing_number)
+	op->state = load_state(q);
+	if (*op->state.next_number && registration_is_running(q->account_module))
 		return;
 	op->started = true;
 	op->restarts = q->account_module->monitor.restarts;
-	op->state = load_state(q);
 	if (op->out) {
 		op->state.listed = false;
 		op->state.keys = (struct audit_progress){ .baseline = op->state.keys.baseline };
@@ -575,9 +593,8 @@ static void poll_audit(struct runtime_op *common)
 	else if (runtime_replay_is_due(q)) /* the number may still have its previous holder */
 		runtime_op_fail(common, QUIPU_ERR_SERVER, "restoring", "%s: %s", op->base.action,
 				quipu_explain("restoring"));
-	else if (*op->state.next_number)
-		runtime_op_fail(common, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s: %s",
-				op->base.action, quipu_explain("number-unconfirmed"));
+	else if (*op->state.next_number) /* the former number may have a new owner */
+		repeat_change(op);
 	else
 		start_label(op, &op->state.keys);
 }

@@ -8,7 +8,8 @@
  * after a crash before that, the user simply registers again.
  *
  * A change of the number is stored before it is requested, and repeated until the server's response
- * shows whether it was made. There is at most one such change, and one operation that sends it. */
+ * shows whether it was made. There is at most one such change. If the user's operation ends without
+ * that response, each audit (monitor.c) and the user's next change begin by repeating it. */
 #include "base/alloc.h"
 #include "client/account/account.h"
 #include "client/e2ee/key_wrap.h"
@@ -52,10 +53,7 @@ struct register_op {
 	char answer[ANSWER_MAX + 1], pin[PIN_MAX + 1], name[QUIPU_NAME_MAX + 1];
 	char language[LANGUAGE_MAX + 1];
 	bool sent_pin;
-	/* The stages of a change of the number. */
-	bool awaits_turn;   /* the code is accepted, and nothing is being sent */
-	bool sending;	    /* this operation has set `changing_number` */
-	bool sends_earlier; /* the stored change is not the one that this operation has stored */
+	bool sends_earlier; /* the pending change is not the one that this operation has stored */
 	unsigned change_tries;
 };
 
@@ -75,6 +73,11 @@ const char *registration_number(const struct account *a)
 	return a->registration && a->registration->verified ? a->registration->number : "";
 }
 
+bool registration_is_running(const struct account *a)
+{
+	return a->registration && a->registration->running;
+}
+
 static struct registration *registration_of(const struct runtime_op *op)
 {
 	return op->q->account_module->registration;
@@ -84,6 +87,7 @@ static void release_op(struct runtime_op *op)
 {
 	if (registration_of(op))
 		registration_of(op)->running = false;
+	runtime_wake(op->q); /* an audit may be waiting */
 }
 
 /* Only printable ASCII is allowed, because every keyboard encodes it identically. */
@@ -108,9 +112,7 @@ static int check_can_register(struct quipu *q, struct quipu_op *user)
 
 static int check_idle(struct quipu *q, struct quipu_op *user)
 {
-	const struct registration *reg = q->account_module->registration;
-
-	if (reg && reg->running)
+	if (registration_is_running(q->account_module))
 		return runtime_op_reject(user, QUIPU_ERR_BUSY, "busy",
 					 "cannot register: a registration is in progress");
 	return QUIPU_OK;
@@ -543,104 +545,114 @@ int quipu_change_number_start(struct quipu *q, const char *number, const char *l
 		    start_verification(q, number, language, answer, user);
 }
 
-static void stop_sending(struct register_op *op)
-{
-	if (op->sending)
-		op->base.common.q->account_module->changing_number = op->sending = false;
-	runtime_wake(op->base.common.q);
-}
-
-/* Returns true if the response shows that the account has kept its former number. */
-static bool change_is_rejected(const struct register_op *op, const struct runtime_response *r)
-{
-	bool only_request = !op->sends_earlier && op->change_tries == 1;
-
-	return r->status == 404 || r->status == 409 ||
-	       (only_request && r->status >= 400 && r->status < 500);
-}
-
-static void report_rejection(struct runtime_op *op, const struct runtime_response *r,
-			     const char *number)
-{
-	if (strcmp(r->problem, "exists") == 0)
-		runtime_op_fail(op, QUIPU_ERR_EXISTS, "number-taken",
-				"cannot change the number: another account has %s; delete that "
-				"account first",
-				number);
-	else
-		runtime_op_fail_response(op, r, "cannot change the number");
-}
-
-/* Records the outcome. The user's operation continues with its own change after an earlier one. */
-static void settle_change(struct register_op *op, const struct runtime_response *r)
-{
-	struct runtime_op *common = &op->base.common;
-	struct number_change change;
-
-	if (monitor_get_pending_change(common->q, &change) && r->ok) {
-		runtime_keep_seal(common->q, r->json);
-		monitor_change_number(common->q, change.number);
-	} else {
-		monitor_set_pending_change(common->q, &(struct number_change){ 0 });
-	}
-	stop_sending(op);
-	if (op->sends_earlier && op->on_verified) {
-		op->awaits_turn = true;
-	} else if (op->sends_earlier) {
-		runtime_op_succeed(common);
-	} else if (r->ok) {
-		registration_discard(common->q->account_module);
-		runtime_op_succeed(common);
-	} else {
-		report_rejection(common, r, change.number);
-	}
-}
-
-static void send_change(struct register_op *op);
-
-static void on_number_changed(struct runtime_op *common, const struct runtime_response *r)
-{
-	struct register_op *op = (struct register_op *)common;
-
-	if (r->ok || change_is_rejected(op, r))
-		settle_change(op, r);
-	else if (op->change_tries < CHANGE_TRIES)
-		send_change(op);
-	else
-		runtime_op_fail(common, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s",
-				quipu_explain("number-unconfirmed"));
-}
-
-/* The request is idempotent. Only a response tells this device which number the account has. */
-static void send_change(struct register_op *op)
+void registration_send_change(struct runtime_op *op, uint32_t delay_ms,
+			      void (*done)(struct runtime_op *op, const struct runtime_response *r))
 {
 	struct runtime_request request = { .method = "PUT",
 					   .path = "/v1/accounts/me/number",
 					   .sign = true,
-					   .delay_ms = op->change_tries++ * CHANGE_RETRY_MS };
+					   .delay_ms = delay_ms };
 	struct number_change change;
 
-	monitor_get_pending_change(op->base.common.q, &change);
+	monitor_get_pending_change(op->q, &change);
 	request.json = json_pack("{s:s}", "verification", change.verification);
-	op->base.common.q->account_module->changing_number = op->sending = true;
-	runtime_op_request(&op->base.common, &request, on_number_changed);
+	runtime_op_request(op, &request, done);
 }
 
-static void await_turn(struct register_op *op)
+/* Returns true if the response shows the outcome of all requests for a change. Any other error may
+ * follow a request that was applied. */
+static bool is_definite(const struct runtime_response *r)
 {
-	op->awaits_turn = true;
-	runtime_wake(op->base.common.q);
+	return r->ok || strcmp(r->problem, "exists") == 0 ||
+	       strcmp(r->problem, "not-verified") == 0;
 }
 
-static void poll_change(struct runtime_op *common)
+static void record_outcome(struct quipu *q, const struct runtime_response *r)
+{
+	struct number_change change;
+
+	if (monitor_get_pending_change(q, &change) && r->ok) {
+		runtime_keep_seal(q, r->json);
+		monitor_change_number(q, change.number);
+	} else {
+		monitor_set_pending_change(q, &(struct number_change){ 0 });
+	}
+}
+
+bool registration_settle_change(struct quipu *q, const struct runtime_response *r)
+{
+	struct number_change change;
+	struct quipu_error notice;
+	char former[QUIPU_NUMBER_SIZE];
+
+	if (!is_definite(r) || !monitor_get_pending_change(q, &change))
+		return false;
+	monitor_get_number(q, former);
+	if (r->ok)
+		runtime_fail(&notice, QUIPU_ERR_VERIFY, "number-moved",
+			     "an interrupted change is complete; your number is now %s",
+			     change.number);
+	else
+		runtime_fail(&notice, QUIPU_ERR_VERIFY, "number-kept",
+			     "an interrupted change to %s has failed, because %s; %s%s",
+			     change.number,
+			     strcmp(r->problem, "exists") == 0 ? "another account has that number" :
+								 "its verification has expired",
+			     *former ? "your number is still " : "you have no number", former);
+	security_store(q, q->account, &notice);
+	record_outcome(q, r);
+	return true;
+}
+
+static void finish_change(struct runtime_op *op, const struct runtime_response *r)
+{
+	if (r->ok) {
+		registration_discard(op->q->account_module);
+		runtime_op_succeed(op);
+	} else if (strcmp(r->problem, "exists") == 0) {
+		runtime_op_fail(op, QUIPU_ERR_EXISTS, "number-taken",
+				"cannot change the number: another account has %s; delete that "
+				"account first",
+				registration_of(op)->number);
+	} else {
+		runtime_op_fail_response(op, r, "cannot change the number");
+	}
+}
+
+static void start_change(struct register_op *op);
+
+static void on_number_changed(struct runtime_op *common, const struct runtime_response *r)
 {
 	struct register_op *op = (struct register_op *)common;
+	bool only_request_rejected = ++op->change_tries == 1 && r->status >= 400 && r->status < 500;
+	char number[QUIPU_NUMBER_SIZE];
+
+	if (!op->sends_earlier && (is_definite(r) || only_request_rejected)) {
+		record_outcome(common->q, r);
+		finish_change(common, r);
+	} else if (registration_settle_change(common->q, r)) {
+		monitor_get_number(common->q, number);
+		if (r->ok && strcmp(number, registration_of(common)->number) == 0)
+			finish_change(common, r);
+		else
+			start_change(op);
+	} else if (op->change_tries < CHANGE_TRIES) {
+		registration_send_change(common, op->change_tries * CHANGE_RETRY_MS,
+					 on_number_changed);
+	} else {
+		runtime_op_fail(common, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s",
+				quipu_explain("number-unconfirmed"));
+	}
+}
+
+/* An earlier change is settled first, because a rejection of this one would leave its outcome
+ * unknown. */
+static void start_change(struct register_op *op)
+{
+	struct runtime_op *common = &op->base.common;
 	const struct registration *reg = registration_of(common);
 	struct number_change change;
 
-	if (!op->awaits_turn || common->q->account_module->changing_number)
-		return;
-	op->awaits_turn = false;
 	op->change_tries = 0;
 	op->sends_earlier = monitor_get_pending_change(common->q, &change);
 	if (!op->sends_earlier) {
@@ -648,42 +660,16 @@ static void poll_change(struct runtime_op *common)
 		memcpy(change.verification, reg->verification, sizeof change.verification);
 		monitor_set_pending_change(common->q, &change);
 	}
-	send_change(op);
-}
-
-static void release_change(struct runtime_op *common)
-{
-	struct register_op *op = (struct register_op *)common;
-
-	stop_sending(op);
-	if (op->on_verified)
-		release_op(common);
-}
-
-static const struct runtime_op_type change_type = { .size = sizeof(struct register_op),
-						    .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
-						    .poll = poll_change,
-						    .release = release_change };
-
-void registration_resume_number_change(struct quipu *q)
-{
-	struct number_change change;
-	struct register_op *op;
-
-	if (q->account_module->changing_number || !monitor_get_pending_change(q, &change))
-		return;
-	op = runtime_op_start(q, &change_type, NULL);
-	if (!op)
-		return;
-	op->sends_earlier = true;
-	send_change(op);
+	registration_send_change(common, 0, on_number_changed);
 }
 
 int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_op *user)
 {
-	struct register_op *op = check_code(q, code, user) ?
-					 NULL :
-					 runtime_op_start(q, &change_type, user);
+	static const struct runtime_op_type type = { .size = sizeof(struct register_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .release = release_op };
+	struct register_op *op = check_code(q, code, user) ? NULL :
+							     runtime_op_start(q, &type, user);
 	struct quipu_error error;
 
 	if (!op)
@@ -691,7 +677,7 @@ int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_o
 	if (devices_require_primary(q, "change the number", &error))
 		account_op_fail(&op->base.common, &error);
 	else
-		submit_code(op, code, await_turn);
+		submit_code(op, code, start_change);
 	return QUIPU_OK;
 }
 

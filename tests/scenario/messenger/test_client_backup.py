@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import sqlite3
+import threading
 from contextlib import closing
 
 import pytest
@@ -512,7 +513,7 @@ def test_change_of_number_survives_a_crash(start, work_dir, reaches_server, expi
         kept, freed = (former, number) if expires and not reaches_server else (number, former)
         if reaches_server:
             a.users.register("dave", freed)
-        a.run("carol", "--sync", "history")
+        assert f" {kept}\n" in a.run("carol", "--sync", "history").stderr
         requests = proxy.paths.count("/v1/accounts/me/number")
         assert kept in a.run("carol", "monitor").stdout
         assert proxy.paths.count("/v1/accounts/me/number") == requests
@@ -529,8 +530,79 @@ def test_rejected_change_of_number_does_not_hide_an_interrupted_one(start):
         crash_while_changing_number(a, proxy, number, reaches_server=True)
         terminal = enter_new_number(a, "carol", a.number)
         terminal.end(1)
-        assert "another account" in terminal.text()
+        assert "another account" in terminal.text() and f"is now {number}" in terminal.text()
         assert number in a.run("carol", "monitor").stdout
+
+
+@pytest.fixture
+def interrupted(start):
+    """Carol's change from a.former to a.next has been applied, but she has got no response."""
+    a = start()
+    a.former, a.next = next(NUMBERS), next(NUMBERS)
+    with closing(Proxy(a.node.address)) as a.proxy:
+        a.users.register("carol", a.former, gateway=f"ws://{a.proxy.address}")
+        crash_while_changing_number(a, a.proxy, a.next, reaches_server=True)
+        yield a
+
+
+def test_change_of_number_stays_pending_while_registration_is_disabled(interrupted):
+    a = interrupted
+    a.users.register("dave", a.former)
+    for provider in "", "log":
+        a.node.stop()
+        a.node.set(f"registration.provider={provider}")
+        a.proxy.to = a.node.start().address
+        result = a.run("carol", "monitor", want=0 if provider else 1)
+        assert not security_alerts(result)
+    assert a.next in result.stdout
+
+
+def test_retry_of_a_change_of_number_ends_when_the_earlier_one_is_confirmed(interrupted):
+    a, paths = interrupted, interrupted.proxy.paths
+    paths.clear()
+    a.proxy.drops = lambda path: path.endswith("/number") and sum(
+        each.endswith("/code") for each in paths) < 2
+    terminal = enter_new_number(a, "carol", a.next)
+    terminal.end(0)
+    assert f"Your number is now {a.next}" in terminal.text()
+    # A signed request is sent twice, the first time for its challenge.
+    assert paths.count("/v1/accounts/me/number") - len(a.proxy.dropped) == 2
+
+
+def test_stalled_change_of_number_does_not_hold_the_device(interrupted):
+    a, stalled, released = interrupted, threading.Event(), threading.Event()
+
+    def stall(path):
+        if path.endswith("/number"):
+            stalled.set()
+            released.wait()
+    a.proxy.on_request = stall
+    follower = a.users.start("carol", "--json", "follow")
+    try:
+        until(stalled.is_set, "the request")
+        assert len(a.json("carol", "devices")) == 1
+        a.proxy.on_request = lambda path: None
+        assert a.next in a.run("carol", "monitor").stdout
+    finally:
+        follower.kill()
+        released.set()
+
+
+def test_pending_change_of_number_is_sent_once_per_audit_and_causes_a_warning(interrupted):
+    a = interrupted
+    a.proxy.drops = lambda path: path.endswith("/number")
+    for audits, offset in enumerate(("+0h", "+1h", "+25h"), 1):
+        result = a.users.run_with_clock("carol", offset, "--sync", "history")
+        assert len(a.proxy.dropped) == audits and "has not proven" not in result.stderr
+    assert "has not proven" in a.users.run_with_clock("carol", "+26h", "--sync", "history").stderr
+
+
+def test_next_primary_device_settles_a_pending_change_of_number(interrupted):
+    a = interrupted
+    a.proxy.drops = lambda path: path.endswith("/number")
+    link(a.users, a.node, "carol", "tablet")
+    transfer_primary(a.users, "carol", "tablet", 2)
+    assert a.next in a.run("tablet", "monitor").stdout
 
 
 def test_deleting_the_account_deletes_its_backup_and_frees_its_number(start):

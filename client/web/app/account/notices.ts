@@ -2,13 +2,15 @@
 import { create } from 'zustand';
 import type { Id, Problem } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
+import { t } from '../i18n';
 import { onSignIn } from '../state/session';
+import { showToast } from '../ui/toast';
 
 const PREFIX = 'notice/';
 const NOTICES_MAX = 100;
 
 // The engine reports these only once, so they are stored. The other security events appear in the
-// timeline or need no attention.
+// timeline or in a toast, or need no attention.
 const STORED = [
   'alarm',
   'group-conflict',
@@ -47,6 +49,8 @@ async function isVerified(account: Id) {
 }
 
 onEvent('security', async ({ id, problem }) => {
+  if (problem.name === 'number-moved') showToast(t('settings.account.numberChanged'));
+  if (problem.name === 'number-kept') showToast(t('settings.account.numberKept'));
   if (!STORED.includes(problem.name)) return;
   if (problem.name === 'identity-changed' && !(await isVerified(id))) return;
   // The limit is per kind, so that a flood of harmless notices cannot hide an alarm.
