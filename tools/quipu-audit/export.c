@@ -18,8 +18,9 @@ struct exporter {
 	struct reader reader;
 	struct buf response;
 	struct progress progress;
-	uint64_t records; /* of the current shard */
-	bool incomplete;  /* The bundle lacks records that were asked for. */
+	uint64_t records;  /* of the current shard */
+	uint64_t signed_s; /* The least reader_complete_s() so far. */
+	bool incomplete;   /* The bundle lacks records that were asked for. */
 	struct err error;
 };
 
@@ -239,6 +240,7 @@ static int export_shard(struct exporter *x, uint32_t shard)
 	tool_reader_init(x->tool, &x->reader, shard);
 	for (unsigned i = 0; status == RETRY && i < ATTEMPTS_MAX; i++)
 		status = copy_shard(x);
+	x->signed_s = min_u64(x->signed_s, reader_complete_s(&x->reader));
 	reader_release(&x->reader);
 	/* The bundle would attest shards that it does not contain. */
 	if (!status && x->tool->shard == ALL_SHARDS &&
@@ -256,7 +258,7 @@ static int export_shard(struct exporter *x, uint32_t shard)
 
 int cmd_export(struct tool *t)
 {
-	struct exporter x = { .tool = t };
+	struct exporter x = { .tool = t, .signed_s = UINT64_MAX };
 	uint64_t records = 0;
 	struct finding f;
 	int status = tool_open(t);
@@ -284,6 +286,8 @@ int cmd_export(struct tool *t)
 		status = tool_report(AUDIT_USAGE, "%s", x.error.msg);
 	if (!status && !t->quiet)
 		tool_report(0, "exported %" PRIu64 " verified records to %s", records, t->argv[0]);
+	if (!status)
+		status = tool_report_end(t, x.signed_s);
 	bundle_free(x.bundle);
 	buf_release(&x.response);
 	return !status && x.incomplete ? AUDIT_INCOMPLETE : status;

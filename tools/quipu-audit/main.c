@@ -137,8 +137,9 @@ static const struct cli_option options[] = {
 	  "2030-01-31T09:30:00+01:00, in UTC by default, or an age such as 45s, 90m, 12h or 7d.",
 	  CLI_CUSTOM(set_since) },
 	{ "since", 0, "TIME",
-	  "Exit with status 5 only if retention has deleted records from this time on. The default "
-	  "is any record that the audit of --state has not read. TIME is as for replay.",
+	  "Exit with status 5 only if retention has deleted records from this time on, or if the "
+	  "source ends before it. The default is any record that the audit of --state has not "
+	  "read. TIME is as for replay.",
 	  .id = "period-since", CLI_CUSTOM(set_since) },
 	{ "until", 0, "TIME",
 	  "Print the records before this time. The log is still read to its end, because the "
@@ -225,7 +226,8 @@ static const struct cli_command commands[] = {
 		  "started. Records that are missing from the source, and records in a backup that "
 		  "were not signed yet, are reported on standard error. Use `quipu-audit verify` "
 		  "to check that each deletion was logged. The exit status is 5 if the selected "
-		  "period or range may have had records that are missing.",
+		  "period or range may have had records that are missing, or if --since or "
+		  "--until is after the end of a backup or bundle.",
 	  .example = "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt\n"
 		     "quipu-audit replay --backup /backup -t trust.txt --kind operator --since 7d\n"
 		     "quipu-audit replay -s https://chat.example.org -c auditor.cred -t trust.txt "
@@ -244,7 +246,8 @@ static const struct cli_command commands[] = {
 		  "The exit status is 3 if a check was not possible: the source is unavailable, "
 		  "the newest records of a cluster stay unsigned for --timeout, or a backup or "
 		  "bundle is older than the state file. It is 4 after a restore, 5 if retention "
-		  "has deleted records of the period, and 6 if an erasure is overdue.",
+		  "has deleted records of the period or the source ends before it, and 6 if an "
+		  "erasure is overdue.",
 	  .example = "quipu-audit verify -s https://chat.example.org -c auditor.cred -t trust.txt "
 		     "--state verify.state --report audit.html\n"
 		     "quipu-audit verify --backup /backup -t trust.txt" },
@@ -252,8 +255,9 @@ static const struct cli_command commands[] = {
 	  .options = SOURCE_OPTIONS " replicas json quiet",
 	  .description =
 		  "Verifies the whole log as `verify` does. If every replica has attested the "
-		  "erasure, and no payload is left in the account's inbox, prints what was "
-		  "destroyed and when, and what remains. Otherwise the exit status is 6.",
+		  "erasure before the signed cut, and no payload is left in the account's "
+		  "inbox, prints what was destroyed and when, and what remains. "
+		  "Otherwise the exit status is 6.",
 	  .example = "quipu-audit certify 1f0c6a52d93be470 --bundle log.bundle -t trust.txt" },
 	{ "report", "ACCOUNT|+NUMBER", "Report what an account sent and received", RUN(cmd_report),
 	  .options = SOURCE_OPTIONS " report-since report-until all scan save report json",
@@ -263,13 +267,14 @@ static const struct cli_command commands[] = {
 		  "report states how far it is proven to be complete. A phone number selects the "
 		  "account that has it now, and requires --server.\n"
 		  "The exit status is 5 if retention has deleted records that may be from the "
-		  "period.",
+		  "period, or if --since or --until is after the end of a backup or bundle.",
 	  .example = "quipu-audit report +12025550142 -s https://chat.example.org -c auditor.cred "
 		     "-t trust.txt --since 2030-03-01 --until 2030-04-01 --save march.account" },
 	{ "check-report", "FILE", "Verify an account bundle and print its report",
 	  RUN(cmd_check_report), .options = "trust report json",
 	  .description = "FILE comes from `quipu-audit report --save`. The command needs only the "
-			 "trust file, and has the output and the exit status of that run.",
+			 "trust file, and lists the same records as that run. The exit status is 5 "
+			 "if records are missing, or if the period had not ended at that time.",
 	  .example = "quipu-audit check-report march.account -t trust.txt --report march.html" },
 	{ "export", "FILE", "Write a bundle that can be verified offline", RUN(cmd_export),
 	  .options = SOURCE_OPTIONS " shard period-since export-state accept-epoch quiet",
@@ -320,17 +325,17 @@ static const struct cli_program program = {
 		       "majority of its replicas has signed. This program reads the log from a "
 		       "cluster, a backup or an export bundle, and checks it against the public "
 		       "keys in a trust file.",
-	.exit_status =
-		"0 Everything that was read passed verification.\n"
-		"1 A log failed verification.\n"
-		"2 The command line is invalid, or a local file is unusable.\n"
-		"3 A check was not possible, for example because the source is unavailable "
-		"or refused the credential.\n"
-		"4 The cluster has been restored from a backup; see --accept-epoch.\n"
-		"5 Requested records are missing from the source, usually because of retention.\n"
-		"6 An erasure is overdue, or cannot be certified.\n"
-		"130 A signal stopped the command.\n"
-		"141 The reader of standard output closed it.",
+	.exit_status = "0 Everything that was read passed verification.\n"
+		       "1 A log failed verification.\n"
+		       "2 The command line is invalid, or a local file is unusable.\n"
+		       "3 A check was not possible, for example because the source is unavailable "
+		       "or refused the credential.\n"
+		       "4 The cluster has been restored from a backup; see --accept-epoch.\n"
+		       "5 Requested records are missing from the source, because of retention or "
+		       "because the source ends too early.\n"
+		       "6 An erasure is overdue, or cannot be certified.\n"
+		       "130 A signal stopped the command.\n"
+		       "141 The reader of standard output closed it.",
 	.options = options,
 	.commands = commands,
 };

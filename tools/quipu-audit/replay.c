@@ -438,6 +438,7 @@ int cmd_replay(struct tool *t)
 			    .options = &t->replay,
 			    .formatter = { t->replay.format, t->replay.payload } };
 	int status = check_options(t), saved;
+	uint64_t signed_s = UINT64_MAX;
 
 	if (status || (status = tool_open_all(t)))
 		return status;
@@ -462,8 +463,12 @@ int cmd_replay(struct tool *t)
 	if (!status && !t->quiet)
 		tool_report(0, "verified %" PRIu64 " records and printed %" PRIu64, p.verified,
 			    p.printed);
-	for (uint32_t i = 0; i < p.n_streams; i++)
+	for (uint32_t i = 0; i < p.n_streams; i++) {
+		signed_s = min_u64(signed_s, reader_complete_s(&p.streams[i].reader));
 		reader_release(&p.streams[i].reader);
+	}
+	if (!status)
+		status = tool_report_end(t, signed_s);
 	free(p.streams);
 	free(p.heap);
 	buf_release(&p.output);

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #define TRUST_BYTES_MAX (2u << 20)
+#define CLOCK_SKEW_MAX_S 300 /* between the auditor and the cluster */
 
 int tool_report(int status, const char *fmt, ...)
 {
@@ -241,6 +242,7 @@ int tool_open(struct tool *t)
 	if (audit_state_load(&t->state, t->state_path, &t->trust, &e))
 		return tool_report(AUDIT_USAGE, "%s", e.msg);
 	handle_signals();
+	t->opened_ms = clock_wall_ms(&clock_real);
 	if (open_source(t, &e)) {
 		/* A backup or bundle that cannot be opened is an unusable local file. */
 		if (!t->live.n_servers && e.code != ERR_CORRUPT)
@@ -296,6 +298,47 @@ bool tool_misses_records(const struct tool *t, struct gap gap, uint64_t unread,
 		 "offsets %" PRIu64 " to %" PRIu64 " are missing from the source%s%s", gap.first,
 		 gap.end - 1, *newest ? ", with times up to " : "", newest);
 	return true;
+}
+
+uint64_t tool_complete_s(const struct tool *t, uint64_t signed_s)
+{
+	return min_u64(signed_s, t->cut.n_shards ? t->cut.time_s : UINT64_MAX);
+}
+
+/* Without a cut, an idle shard keeps its old checkpoint, so only the gateway's claim remains. */
+static bool is_current(const struct tool *t, uint64_t complete_s)
+{
+	return t->source && t->source->live &&
+	       (!t->cut.n_shards || complete_s + CLOCK_SKEW_MAX_S >= t->opened_ms / 1000);
+}
+
+bool tool_ends_early(const struct tool *t, uint64_t since_ms, uint64_t until_ms,
+		     uint64_t complete_s, char text[ERR_MSG_MAX])
+{
+	uint64_t complete_ms = min_u64(complete_s, CLOCK_UNIX_MAX_MS / 1000) * 1000;
+	bool starts_later = since_ms && since_ms >= complete_ms;
+	char time[TIMESTAMP_SIZE];
+
+	if ((!starts_later && until_ms <= complete_ms) || is_current(t, complete_s))
+		return false;
+	snprintf(text, ERR_MSG_MAX,
+		 "the source is complete only up to %s, which is before the %s of the period",
+		 timestamp_format(time, complete_ms), starts_later ? "start" : "end");
+	return true;
+}
+
+int tool_report_end(const struct tool *t, uint64_t signed_s)
+{
+	const struct filter *filter = &t->replay.filter;
+	uint64_t complete_s = min_u64(tool_complete_s(t, signed_s), CLOCK_UNIX_MAX_MS / 1000);
+	char text[ERR_MSG_MAX];
+
+	if (tool_ends_early(t, filter->since_ms, filter->until_ms, complete_s, text))
+		return tool_report(AUDIT_INCOMPLETE, "%s; use a later source", text);
+	if (!t->source->live && !t->quiet)
+		tool_report(0, "the source is complete only up to %s",
+			    timestamp_format(text, complete_s * 1000));
+	return AUDIT_OK;
 }
 
 void tool_report_update(const struct reader *r)

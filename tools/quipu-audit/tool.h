@@ -72,6 +72,7 @@ struct tool {
 	uint32_t trust_file_shards; /* trust.shards before it was extended */
 	struct audit_state state;   /* Empty without --state. */
 	struct source *source;
+	uint64_t opened_ms; /* Unix time */
 	/* The range that --shard selects. Without the option, tool_add_shards() extends it. */
 	uint32_t first_shard, end_shard;
 
@@ -113,6 +114,20 @@ void tool_report_update(const struct reader *r);
  * or without that option, those from offset `unread` on. If so, describes the gap in `text`. */
 bool tool_misses_records(const struct tool *t, struct gap gap, uint64_t unread,
 			 char text[ERR_MSG_MAX]);
+
+/* Returns the Unix time in seconds up to which the source is complete, given the least
+ * reader_complete_s() of the selected shards. The gateway dates the cut, so the replicas'
+ * timestamps are what limits a dishonest gateway. */
+uint64_t tool_complete_s(const struct tool *t, uint64_t signed_s);
+
+/* Returns true if a period reaches beyond complete_s, and if so, states that in `text`. A bound of
+ * 0 is open. A period may reach into the future of a cluster whose signed cut is current. */
+bool tool_ends_early(const struct tool *t, uint64_t since_ms, uint64_t until_ms,
+		     uint64_t complete_s, char text[ERR_MSG_MAX]);
+
+/* Prints where a source ends, if that is too early for --since or --until, or if it is a backup or
+ * bundle. signed_s is as for tool_complete_s(). Returns AUDIT_INCOMPLETE or AUDIT_OK. */
+int tool_report_end(const struct tool *t, uint64_t signed_s);
 
 /* Prints "quipu-audit: " and one line to stderr, without control characters. Returns `status`. */
 int tool_report(int status, const char *fmt, ...) __attribute__((format(printf, 2, 3)));

@@ -17,7 +17,8 @@ from support.api.traffic import send
 from support.audit import history
 from support.audit.account_bundle import AccountBundle
 from support.audit.msglog import HAS_SOURCE, MESSAGE, OPERATOR, TRIM
-from support.audit.verify import DELETED, FAILED, SETTINGS, UNCHECKED, USAGE, VERIFIED, Auditor
+from support.audit.verify import (DELETED, FAILED, SETTINGS, UNCHECKED, USAGE, VERIFIED, Auditor,
+                                  next_second)
 from support.presets import FAST_RETENTION, running
 from support.programs import ctl, json_lines, run_program
 from support.server import AdminError
@@ -81,6 +82,7 @@ class Story(Auditor):
         self.period = ["--since", since, "--until", next_instant()]
         send(node, self.carol, [(alice.account, b"later")] * 2, **LISTED)
         self.saved = directory / "saved"
+        next_second()
         self.result = report(self, alice, *self.period, "--save", self.saved)
 
     def await_inbox(self, condition):
@@ -274,6 +276,7 @@ def test_deleted_period_has_status_5_and_keeps_the_permanent_records(work_dir):
         node.start()
         since = next_instant()
         send(node, bob, [(alice.account, b"new")])
+        next_second()
         for extra in [], ["--scan"]:
             result = report(auditor, alice, *extra, status=DELETED)
             assert "retention has deleted" in result["missing"][0] and result["received"] == 1

@@ -10,6 +10,7 @@ import datetime
 import json
 import os
 import random
+import re
 import struct
 import subprocess
 import time
@@ -23,7 +24,8 @@ from support.audit import msglog
 from support.audit.forgery import FRAME_HEADER, PAGE, LyingGateway, sign_cut, write_bundle, xxh3
 from support.audit.forgery_fuzzer import Fuzzer, cut_time
 from support.audit.history import ACCEPTED, History, copies
-from support.audit.verify import DELETED, FAILED, SETTINGS, UNCHECKED, VERIFIED, Auditor
+from support.audit.verify import (DELETED, FAILED, SETTINGS, UNCHECKED, VERIFIED, Auditor,
+                                  next_second)
 from support.node_state import on_disk, segments
 from support.presets import FAST_RETENTION, running
 from support.programs import json_lines
@@ -282,6 +284,8 @@ def test_period_with_deleted_records_has_its_own_status(work_dir):
                                            "--shard=1", status=DELETED).stdout)
         assert first["kind"] == "trim"
         send(node, sender, [(recipient.account, b"kept")])
+        later = now()
+        next_second()
         auditor.run("export", *auditor.server(), work_dir / "bundle", status=DELETED)
         question = ["--account", f"{sender.account:016x}", "--kind=message", "--format=jsonl"]
         missing = f"offsets 0 to {first['offset'] - 1} are missing from the source, with times"
@@ -294,7 +298,7 @@ def test_period_with_deleted_records_has_its_own_status(work_dir):
                                           status=DELETED).stdout
             assert missing in auditor.run("export", *source, "--since", began, work_dir / "part",
                                           status=DELETED).stderr
-            for since in first["time"], now():
+            for since in first["time"], later:
                 auditor.run("replay", *source, *question, "--since", since)
                 auditor.run("verify", *source, "--since", since)
                 auditor.run("export", *source, "--since", since, work_dir / "part")
@@ -304,6 +308,33 @@ def test_period_with_deleted_records_has_its_own_status(work_dir):
         assert (1, "deleted", None) in findings(auditor.audit(status=DELETED))
         auditor.audit()
         auditor.audit("--since", began, status=DELETED)
+
+
+def test_period_beyond_the_end_of_a_source_has_status_5(work_dir):
+    with running(work_dir / "data", [*SETTINGS, "shards.count=2"]) as node:
+        auditor, began = Auditor(node, work_dir), now()
+        account = f"{device_in_shard(node, 1).account:016x}"
+        ended, future = next_second(), "2200-01-01"
+        auditor.run("export", *auditor.server(), work_dir / "bundle")
+        files = ["--bundle", work_dir / "bundle"], ["--backup", auditor.back_up("backup")]
+        later, saved = now(), work_dir / "saved"
+        report, export = ["report", account, "--save", saved], ["export", work_dir / "copy"]
+        for command in report, ["replay"], ["verify"], export:
+            has_until = command in (report, ["replay"])
+            for option, value in [("--since", later)] + [("--until", future)] * has_until:
+                auditor.run(*command, *auditor.server(), option, value)
+                runs = [auditor.run(*command, *source, option, value, status=DELETED)
+                        for source in files]
+                if command == report:
+                    runs.append(auditor.run("check-report", saved, status=DELETED))
+                bound = "start" if option == "--since" else "end"
+                assert all(f"before the {bound} of the period" in r.stdout + r.stderr for r in runs)
+            for source in files:
+                end = auditor.verify(*source)["complete_until"]
+                run = auditor.run(*command, *source, "--since", began)
+                assert re.search(f"(up to|Records from) {end}", run.stdout + run.stderr)
+        auditor.run("replay", *files[0], "--until", ended)
+        auditor.run("replay", *auditor.server(), "--since", future)
 
 
 def test_trim_of_only_permanent_records_leaves_the_source_complete(work_dir):

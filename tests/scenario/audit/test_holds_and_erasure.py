@@ -14,7 +14,8 @@ from support.api.group import CREATE, Group, publish_devices
 from support.api.traffic import send
 from support.audit.forgery import read_bundle, sign_cut, write_bundle
 from support.audit.msglog import b64, load_key, root
-from support.audit.verify import DELETED, FAILED, NOT_ERASED, SETTINGS, VERIFIED, Auditor
+from support.audit.verify import (DELETED, FAILED, NOT_ERASED, SETTINGS, VERIFIED, Auditor,
+                                  next_second)
 from support.node_state import files_containing, on_disk, segments
 from support.presets import FAST_RETENTION, running
 from support.programs import json_lines, run_program
@@ -313,6 +314,29 @@ def test_certificate_covers_the_former_shards_of_an_account(node, auditor):
     assert not on_disk(node, body)
     text = certify(auditor, erased).stdout
     assert "replica of shard 0" in text and "replica of shard 1" in text
+
+
+def test_erasure_after_the_end_of_the_source_is_not_certified(node, auditor):
+    erased, sender = device_in_shard(node, 0), device_in_shard(node, 1)
+    path = auditor.directory / "bundle"
+
+    def export():
+        auditor.run("export", *auditor.server(), path, status=(VERIFIED, DELETED))
+        return read_bundle(path)
+
+    send_secret(node, sender, erased.account)
+    old, old_cut = export()
+    next_second()
+    node.admin("account-erase", account=hex_id(erased))
+    await_state(auditor, erased, "complete")
+    new, _ = export()
+    certify(auditor, erased, "--bundle", path)
+    spliced, log_key = [new[0], old[1]], load_key(node.data / "log.key")
+    for logs, cut in [(spliced, old_cut), (spliced, sign_cut(spliced, int(time.time()), log_key)),
+                      (new, sign_cut(old, int(time.time()), log_key))]:
+        write_bundle(path, logs, cut)
+        assert "the erasure was completed after that" in certify(
+            auditor, erased, "--bundle", path, status=NOT_ERASED).stderr
 
 
 # ---- Permanent records

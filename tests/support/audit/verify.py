@@ -1,8 +1,10 @@
 """Runs `quipu-audit verify` as an auditor who keeps state between runs."""
 
+import datetime
 import json
 import re
 import shutil
+import time
 
 from support.audit.audit_api import wait_signed
 from support.ctl.backup import config
@@ -11,6 +13,13 @@ from support.waiting import until
 
 VERIFIED, FAILED, USAGE, UNCHECKED, RESTORED, DELETED, NOT_ERASED = range(7)
 SETTINGS = ["store.segment_size=64KiB", "audit.checkpoint_interval=20ms", "audit.read_rate=0"]
+
+
+def next_second():
+    """Waits for the next whole second, and returns it. A later cut is complete up to that time."""
+    second = int(time.time()) + 1
+    until(lambda: time.time() > second + 0.01, "the clock", interval=0.02)
+    return datetime.datetime.fromtimestamp(second, datetime.timezone.utc).isoformat()
 
 
 class Auditor:

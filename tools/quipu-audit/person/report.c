@@ -1,6 +1,6 @@
 /* `quipu-audit report` and `quipu-audit check-report`: what one account did in a period, as text,
- * JSON or HTML. A report depends only on the account bundle and the trust file, so both commands
- * print the same one. */
+ * JSON or HTML. Both commands derive the report from an account bundle. Only `report` can add
+ * what it knows about its source. */
 #include "base/codec/hex.h"
 #include "base/minmax.h"
 #include "base/os/file.h"
@@ -9,6 +9,7 @@
 #include "tools/lib/table.h"
 #include "tools/quipu-audit/person/answer.h"
 #include "tools/quipu-audit/person/collect.h"
+#include "tools/quipu-audit/sentence.h"
 #include "tools/quipu-audit/verify/html.h"
 
 #include <inttypes.h>
@@ -181,55 +182,70 @@ static json_t *digest_json(const uint8_t digest[SHA256_LEN])
 	return json_string(hex_encode(hex, digest, SHA256_LEN));
 }
 
+static uint64_t bundle_complete_s(const struct account_bundle *b)
+{
+	uint64_t time_s = min_u64(b->cut.time_s, UINT64_MAX / 1000);
+
+	for (uint32_t i = 0; i < b->n_shards; i++)
+		time_s = min_u64(time_s, b->shards[i].checkpoint.time_s);
+	return time_s;
+}
+
 static json_t *new_report(const struct tool *t, const struct account_bundle *b, struct bytes bytes)
 {
 	const struct account_question *q = &b->question;
-	uint64_t as_of_s = b->cut.time_s;
 	uint8_t digest[SHA256_LEN];
 	char cluster[33];
 
-	for (uint32_t i = 0; i < b->n_shards; i++)
-		as_of_s = min_u64(as_of_s, b->shards[i].checkpoint.time_s);
 	sha256(bytes.data, bytes.len, digest);
 	return json_pack("{s:o,s:o?,s:o?,s:b,s:o,s:s,s:o,s:o}", "account", answer_id(q->account),
 			 "since", q->since_ms ? answer_time(q->since_ms) : NULL, "until",
 			 q->until_ms ? answer_time(q->until_ms) : NULL, "all", q->all, "as_of",
-			 answer_time(min_u64(as_of_s, UINT64_MAX / 1000) * 1000), "cluster",
+			 answer_time(bundle_complete_s(b) * 1000), "cluster",
 			 hex_encode(cluster, b->cluster, sizeof b->cluster), "trust_sha256",
 			 digest_json(t->trust_sha256), "bundle_sha256", digest_json(digest));
 }
 
-static void add_summary(json_t *report)
+static void add_verdict(json_t *report, const struct tool *t, const struct account_bundle *b)
+{
+	const char *verdict = "verified", *headline = "The listed records are verified";
+	json_t *missing = json_object_get(report, "missing");
+	char text[ERR_MSG_MAX];
+
+	if (tool_ends_early(t, b->question.since_ms, b->question.until_ms, bundle_complete_s(b),
+			    text)) {
+		json_array_insert_new(missing, 0, json_sprintf("T%s.", text + 1));
+		verdict = "outdated";
+		headline = "The source ends too early";
+	} else if (json_array_size(missing)) {
+		verdict = "deleted";
+		headline = "Records of the period are missing";
+	}
+	json_object_update_new(report,
+			       json_pack("{s:s,s:s}", "verdict", verdict, "headline", headline));
+}
+
+static void add_summary(json_t *report, const struct account_bundle *b)
 {
 	const char *since = json_string_value(json_object_get(report, "since"));
 	const char *until = json_string_value(json_object_get(report, "until"));
-	const char *as_of = get_text(report, "as_of");
-	bool missing = json_array_size(json_object_get(report, "missing"));
-	bool unknown = !json_array_size(json_object_get(report, "timeline")) &&
-		       !json_array_size(json_object_get(report, "outside_period")) &&
-		       !json_array_size(json_object_get(report, "devices"));
-	bool ended = until && strcmp(until, as_of) <= 0;
+	struct buf summary = BUF_INIT;
 
-	json_object_update_new(
-		report,
-		json_pack(
-			"{s:s,s:s,s:o,s:o}", "verdict", missing ? "deleted" : "verified",
-			"headline",
-			missing ? "Records of the period are missing" :
-				  "The listed records are verified",
-			"period",
-			json_sprintf("From %s to %s%s", since ?: "the start of the log",
-				     ended ? until : as_of,
-				     until && !ended ? ", which is before the requested end" : ""),
-			"summary",
-			json_sprintf("Messages of account %s in the period: %lld sent, %lld "
-				     "received.%s",
-				     get_text(report, "account"),
-				     json_integer_value(json_object_get(report, "sent")),
-				     json_integer_value(json_object_get(report, "received")),
-				     unknown ?
-					     " No record of the account was found; check its ID." :
-					     "")));
+	buf_printf(&summary, "Messages of account %s in the period: %lld sent, %lld received.",
+		   get_text(report, "account"), json_integer_value(json_object_get(report, "sent")),
+		   json_integer_value(json_object_get(report, "received")));
+	if (!until || b->question.until_ms > bundle_complete_s(b) * 1000)
+		buf_printf(&summary,
+			   " Records from %s on may be missing, because the source ends there.",
+			   get_text(report, "as_of"));
+	if (!json_array_size(json_object_get(report, "timeline")) &&
+	    !json_array_size(json_object_get(report, "outside_period")) &&
+	    !json_array_size(json_object_get(report, "devices")))
+		buf_puts(&summary, " No record of the account was found; check its ID.");
+	json_object_set_new(report, "period",
+			    json_sprintf("From %s%s%s", since ?: "the start of the log",
+					 until ? " to " : " on", until ?: ""));
+	json_object_set_new(report, "summary", sentence_take_json(&summary));
 }
 
 /* Verifies a bundle, saves it if --save is given, and prints its report. */
@@ -248,7 +264,8 @@ static int report_bundle(struct tool *t, struct bytes bytes)
 		status = tool_report_finding(&f);
 	} else {
 		answer_add_events(report, &b);
-		add_summary(report);
+		add_verdict(report, t, &b);
+		add_summary(report, &b);
 		status = save_file(t->report.save, bytes) ?: print_report(t, report);
 	}
 	json_decref(report);

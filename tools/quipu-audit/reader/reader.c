@@ -437,6 +437,13 @@ enum finding_class reader_check_cut(struct reader *r, const struct audit_cut *cu
 	return class;
 }
 
+uint64_t reader_complete_s(const struct reader *r)
+{
+	/* The replicas' timestamps also count records that no witness has cosigned. */
+	return r->end == r->checkpoint.size ? r->checkpoint.time_s :
+					      min_u64(r->checkpoint.time_s, r->newest_ms / 1000);
+}
+
 /* Replaces r->finding if a restore explains it. */
 static void check_for_restore(struct reader *r)
 {
@@ -809,6 +816,7 @@ enum reader_event reader_next(struct reader *r, struct record *record)
 		return READER_FAILED;
 	}
 	r->state.lamport = record->lamport;
+	r->newest_ms = record->time_ms;
 	record->offset = r->state.next++;
 	if (r->gap.end)
 		date_gap(&r->gap, record);

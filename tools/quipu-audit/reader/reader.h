@@ -101,6 +101,7 @@ struct reader {
 	struct bytes permanent_page; /* Set with READER_PERMANENT: the record with its proof. */
 
 	/* Private. */
+	uint64_t newest_ms; /* The time of the last READER_RECORD. */
 	struct buf page, leaves;
 	struct audit_page records;
 	uint32_t n_verified;
@@ -135,6 +136,11 @@ enum finding_class reader_extend_trust(struct reader *r, struct msglog_trust *tr
 /* Proves that the verifiable records include the shard's part of `cut`. Requires a successful
  * reader_update(). Returns FINDING_NONE or the class of r->finding. */
 enum finding_class reader_check_cut(struct reader *r, const struct audit_cut *cut);
+
+/* Returns the Unix time in seconds before which the verifiable records lack none of the shard's.
+ * While witnesses lag behind the checkpoint, that depends on the last record that was read, and is
+ * 0 without one. */
+uint64_t reader_complete_s(const struct reader *r);
 
 /* Obtains and verifies an earlier signer set, or the current one. Requires a successful
  * reader_update(). Returns FINDING_NONE or the class of r->finding. */

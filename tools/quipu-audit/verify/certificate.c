@@ -116,6 +116,21 @@ static void print_text(const json_t *certificate)
 		      json_object_get(certificate, "not_covered"));
 }
 
+/* After the cut, or after the checkpoint of any shard, the source may lack records of the account,
+ * and further parts of its erasure. */
+static bool is_completed_too_late(const struct audit_result *result, const struct erasure_status *s)
+{
+	const struct audit_cut *cut = &result->tool->cut;
+	uint64_t complete_s = tool_complete_s(result->tool, result_signed_s(result));
+
+	for (const struct erasure_part *part = s->parts; part; part = part->next)
+		if (part->shard >= cut->n_shards ||
+		    part->attested >= cut->shards[part->shard].size ||
+		    part->attested_s > complete_s)
+			return true;
+	return false;
+}
+
 int certificate_print(const struct audit_result *result)
 {
 	const struct tool *t = result->tool;
@@ -131,6 +146,12 @@ int certificate_print(const struct audit_result *result)
 			   t->verify.certify, until);
 	else if (s->state != ERASURE_COMPLETE)
 		erasure_describe(&cause, s);
+	else if (is_completed_too_late(result, s))
+		buf_printf(
+			&cause,
+			"the source is complete only up to %s, and the erasure was completed after "
+			"that; use a later source",
+			until);
 	if (cause.len) {
 		tool_report(0, "cannot certify: %.*s", (int)cause.len, (const char *)cause.data);
 		buf_release(&cause);

@@ -140,8 +140,8 @@ static void add_step(struct erasures *x, uint32_t shard, const struct record *r)
 	}
 }
 
-/* Completes the parts that all members of the set have attested. */
-static void complete_parts(struct shard_progress *progress)
+/* Completes the parts that all members of the set have attested, as of `offset`. */
+static void complete_parts(struct shard_progress *progress, uint64_t offset)
 {
 	uint64_t size = UINT64_MAX, time_s = 0;
 	size_t done = 0;
@@ -156,6 +156,7 @@ static void complete_parts(struct shard_progress *progress)
 
 		part->step = PART_ATTESTED;
 		part->attested_s = time_s;
+		part->attested = offset;
 		for (; part->n_nodes < progress->set.n; part->n_nodes++)
 			part->nodes[part->n_nodes] = progress->set.signer[part->n_nodes].node;
 	}
@@ -190,7 +191,7 @@ static enum finding_class add_attestation(struct erasures *x, struct reader *rea
 		progress->size[a.member] = a.note.size;
 		progress->time_s[a.member] = a.time_s;
 	}
-	complete_parts(progress);
+	complete_parts(progress, r->offset);
 	return FINDING_NONE;
 }
 

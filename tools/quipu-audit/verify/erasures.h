@@ -25,6 +25,7 @@ struct erasure_part {
 	uint16_t nodes[MSGLOG_SIGNERS_MAX];
 	unsigned n_nodes;
 	uint64_t attested_s;
+	uint64_t attested; /* the offset of the last of those attestations */
 };
 
 struct erasure_status {

@@ -24,6 +24,7 @@ static const struct {
 } verdicts[] = {
 	[VERDICT_VERIFIED] = { "verified", "Verified" },
 	[VERDICT_DELETED] = { "deleted", "Records are missing" },
+	[VERDICT_OUTDATED] = { "outdated", "The source ends too early" },
 	[VERDICT_OVERDUE] = { "overdue", "An erasure is overdue" },
 	[VERDICT_INCOMPLETE] = { "incomplete", "Could not check" },
 	[VERDICT_RESTORED] = { "restored", "Restored from a backup" },
@@ -87,7 +88,7 @@ void result_release(struct audit_result *result)
 
 	for (i = 0; i < result->tool->trust.shards; i++) {
 		free(result->shards[i].outcome.evidence);
-		free(result->shards[i].replicas);
+		free(result->shards[i].further);
 	}
 	free(result->shards);
 	free(result->erasures);
@@ -119,13 +120,29 @@ bool outcome_report_finding(struct outcome *outcome, const struct finding *f)
 			      finding_name(f->class), f->offset, "%s", f->message);
 }
 
+struct outcome *result_add_outcome(struct shard_result *s)
+{
+	s->further = xrealloc(s->further, (s->n_further + 1) * sizeof *s->further);
+	s->further[s->n_further] = (struct outcome){ 0 };
+	return &s->further[s->n_further++];
+}
+
+uint64_t result_signed_s(const struct audit_result *result)
+{
+	uint64_t signed_s = UINT64_MAX;
+
+	for (uint32_t i = result->tool->first_shard; i < result->tool->end_shard; i++)
+		signed_s = min_u64(signed_s, result->shards[i].complete_s);
+	return signed_s;
+}
+
 static enum verdict shard_verdict(const struct shard_result *s)
 {
 	enum verdict worst = s->outcome.verdict;
 
-	for (unsigned i = 0; i < s->n_replicas; i++)
-		if (s->replicas[i].verdict > worst)
-			worst = s->replicas[i].verdict;
+	for (unsigned i = 0; i < s->n_further; i++)
+		if (s->further[i].verdict > worst)
+			worst = s->further[i].verdict;
 	return worst;
 }
 
@@ -302,9 +319,9 @@ static json_t *findings_json(const struct audit_result *result)
 		for (i = result->tool->first_shard; i < result->tool->end_shard; i++) {
 			const struct shard_result *s = &result->shards[i];
 
-			for (unsigned k = 0; k <= s->n_replicas; k++) {
-				const struct outcome *f = k < s->n_replicas ? &s->replicas[k] :
-									      &s->outcome;
+			for (unsigned k = 0; k <= s->n_further; k++) {
+				const struct outcome *f = k < s->n_further ? &s->further[k] :
+									     &s->outcome;
 
 				if (f->check && (int)f->verdict == verdict)
 					json_array_append_new(list, finding_json(i, f));
@@ -487,18 +504,12 @@ static void describe_last_restore(char *out, size_t size, const struct audit_res
 				 get_text(event, "time"), get_number(event, "epoch"));
 }
 
-/* Returns the time before which no record is withheld, or NULL if the audit has not shown one. The
- * gateway dates the cut, so the replicas' timestamps are what limits a dishonest gateway. */
+/* Returns the time before which no record is withheld, or NULL if the audit has not shown one. */
 static json_t *complete_until_json(const struct audit_result *result)
 {
-	const struct tool *t = result->tool;
-	uint64_t time_s = t->cut.n_shards ? t->cut.time_s : UINT64_MAX;
-
 	if (result_verdict(result) > VERDICT_OVERDUE)
 		return NULL;
-	for (uint32_t i = t->first_shard; i < t->end_shard; i++)
-		time_s = min_u64(time_s, result->shards[i].complete_s);
-	return result_time(time_s);
+	return result_time(tool_complete_s(result->tool, result_signed_s(result)));
 }
 
 static json_t *summary_json(const struct audit_result *result, const json_t *shards,

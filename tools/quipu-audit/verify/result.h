@@ -14,6 +14,7 @@
 enum verdict {
 	VERDICT_VERIFIED,
 	VERDICT_DELETED,
+	VERDICT_OUTDATED,
 	VERDICT_OVERDUE, /* Up to this one, the log itself has passed. */
 	VERDICT_INCOMPLETE,
 	VERDICT_RESTORED,
@@ -33,8 +34,9 @@ struct outcome {
 
 struct shard_result {
 	struct outcome outcome;
-	struct outcome *replicas; /* The findings about single nodes; owned. */
-	unsigned n_replicas;
+	struct outcome
+		*further; /* The findings about single nodes, erasures and the period; owned. */
+	unsigned n_further;
 
 	/* The latest checkpoint with valid signatures. signers_version is 0 if there is none. */
 	struct msglog_checkpoint checkpoint;
@@ -77,6 +79,12 @@ bool outcome_report(struct outcome *outcome, enum verdict verdict, const char *c
 		    uint64_t offset, const char *fmt, ...) __attribute__((format(printf, 5, 6)));
 /* The same for a finding of a reader. */
 bool outcome_report_finding(struct outcome *outcome, const struct finding *f);
+
+/* Appends an outcome without a finding to s->further. It is valid until the next call. */
+struct outcome *result_add_outcome(struct shard_result *s);
+
+/* Returns the least complete_s of the selected shards. */
+uint64_t result_signed_s(const struct audit_result *result);
 
 /* Notes a verified RECORD_OPERATOR or RECORD_SIGNERS. Returns true if it starts a new epoch. */
 bool result_add_event(struct audit_result *result, uint32_t shard, const struct record *r);

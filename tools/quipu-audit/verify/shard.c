@@ -5,7 +5,6 @@
  * Retention appends that record before it deletes anything, but the record may be newer than the
  * checkpoint that is being verified. A deletion is therefore a failure only after reading up to an
  * end of the log that the source reported after the deletion was observed. */
-#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
 #include "tools/quipu-audit/reader/missing_payloads.h"
@@ -34,7 +33,6 @@ struct pass {
 	struct missing_summary summary;
 	uint64_t deleted;     /* The source has claimed that the records before this are deleted. */
 	uint64_t unseen_from; /* The latest gap is counted as unseen from this offset on. */
-	uint64_t newest_ms;   /* The time of the last record that was read. */
 	uint64_t seen;	      /* Earlier runs have read the records before this. */
 	unsigned n_prefixes;  /* Trees of the history that the log is known to extend. */
 	uint64_t omitted;     /* The number of the first permanent record that is missing, or 0. */
@@ -373,7 +371,6 @@ static bool read_records(struct pass *p)
 		}
 		if (missing_payloads_add(p->missing, &r, &e) || count_record(p, &r, &e))
 			return report_error(p, &e);
-		p->newest_ms = r.time_ms;
 		if (r.offset % PROGRESS_STEP == 0)
 			progress_add(&p->v->progress, PROGRESS_STEP, false);
 	}
@@ -568,11 +565,7 @@ static void run_pass(struct pass *p, const struct source_bounds *bounds)
 	s->signed_shards = (uint32_t)max_u64(s->signed_shards,
 					     msglog_signed_shards(&p->reader.signers));
 	s->start = p->deleted;
-	/* The replicas' timestamps also count records that no witness has cosigned. */
-	if (p->reader.end == s->checkpoint.size)
-		s->complete_s = s->checkpoint.time_s;
-	else if (p->newest_ms)
-		s->complete_s = min_u64(s->checkpoint.time_s, p->newest_ms / 1000);
+	s->complete_s = reader_complete_s(&p->reader) ?: s->complete_s;
 	s->unverified = end - min_u64(end, p->reader.end);
 	if (p->restored && !check_restore(p))
 		return;
@@ -610,12 +603,11 @@ static void verify(struct pass *p)
 /* A node gets a further finding only if that is more severe. */
 static void add_node_finding(struct shard_result *s, const struct outcome *finding)
 {
-	for (unsigned i = 0; i < s->n_replicas; i++)
-		if (s->replicas[i].node == finding->node &&
-		    s->replicas[i].verdict >= finding->verdict)
+	for (unsigned i = 0; i < s->n_further; i++)
+		if (s->further[i].node == finding->node &&
+		    s->further[i].verdict >= finding->verdict)
 			return;
-	s->replicas = xrealloc(s->replicas, (s->n_replicas + 1) * sizeof *s->replicas);
-	s->replicas[s->n_replicas++] = *finding;
+	*result_add_outcome(s) = *finding;
 }
 
 static bool is_unavailable(const struct outcome *outcome)
@@ -689,7 +681,7 @@ void verify_shard(struct verifier *v, uint32_t shard)
 
 	free(p.result->outcome.evidence);
 	p.result->outcome = (struct outcome){ .verdict = VERDICT_VERIFIED };
-	p.result->n_replicas = 0;
+	p.result->n_further = 0;
 	verify(&p);
 	if (report_faults(&p))
 		p.result->outcome.check = NULL; /* The verdict stays. */

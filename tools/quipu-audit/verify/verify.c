@@ -11,9 +11,13 @@
 #include <sys/stat.h>
 
 static const int exit_statuses[] = {
-	[VERDICT_VERIFIED] = AUDIT_OK,	      [VERDICT_DELETED] = AUDIT_INCOMPLETE,
-	[VERDICT_OVERDUE] = AUDIT_NOT_ERASED, [VERDICT_INCOMPLETE] = AUDIT_UNAVAILABLE,
-	[VERDICT_RESTORED] = AUDIT_NEW_EPOCH, [VERDICT_FAILED] = AUDIT_FAILED,
+	[VERDICT_VERIFIED] = AUDIT_OK,
+	[VERDICT_DELETED] = AUDIT_INCOMPLETE,
+	[VERDICT_OUTDATED] = AUDIT_INCOMPLETE,
+	[VERDICT_OVERDUE] = AUDIT_NOT_ERASED,
+	[VERDICT_INCOMPLETE] = AUDIT_UNAVAILABLE,
+	[VERDICT_RESTORED] = AUDIT_NEW_EPOCH,
+	[VERDICT_FAILED] = AUDIT_FAILED,
 };
 
 static int open_reference(struct verifier *v, struct err *e)
@@ -114,6 +118,18 @@ static void check_erasures(struct verifier *v)
 	}
 }
 
+static void check_source_end(struct verifier *v)
+{
+	const struct tool *t = v->tool;
+	char text[ERR_MSG_MAX];
+
+	if (result_verdict(&v->result) <= VERDICT_OVERDUE &&
+	    tool_ends_early(t, t->replay.filter.since_ms, 0,
+			    tool_complete_s(t, result_signed_s(&v->result)), text))
+		outcome_report(result_add_outcome(&v->result.shards[t->first_shard]),
+			       VERDICT_OUTDATED, "period", FINDING_NO_OFFSET, "%s", text);
+}
+
 /* Returns the number of records that it verified. */
 static uint64_t verify_shards(struct verifier *v, bool show_progress)
 {
@@ -154,6 +170,7 @@ static uint64_t verify_shards(struct verifier *v, bool show_progress)
 	if (t->shard == ALL_SHARDS)
 		verify_cluster(v, &cut_finding);
 	check_erasures(v);
+	check_source_end(v);
 	v->progress.total = v->progress.done = verified;
 	progress_end(&v->progress);
 	return verified;
