@@ -333,6 +333,9 @@ def test_phone_number_leads_to_the_account_for_auditors_and_operators_only(work_
                                                status=UNCHECKED).stderr
         assert phone.account in run_program("quipuctl", "--data", node.data, "account", "show",
                                             number).stdout
+        hold = run_program("quipuctl", "--data", node.data, "account", "hold", number, "on")
+        assert f"{number} belongs to account {phone.account}" in hold.stderr
+        assert [h["account"] for h in node.admin("account-holds")["holds"]] == [phone.account]
         with pytest.raises(AdminError, match="no account has"):
             node.admin("account", number="+46701234568")
         for token in None, phone.token:

@@ -1,6 +1,7 @@
 /* Helpers that quipuctl commands share: admin requests, error reporting and argument parsing. */
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/proto/phone_number.h"
 #include "tools/quipuctl/common/ctl.h"
 
 #include <inttypes.h>
@@ -255,6 +256,26 @@ bool ctl_parse_account(const char *s, uint64_t *id)
 		return true;
 	cli_usage_error("invalid account ID \"%s\": expected 16 hexadecimal digits", s);
 	return false;
+}
+
+int ctl_find_account(struct ctl *c, const char *s, uint64_t *id)
+{
+	struct phone_number number;
+	const char *cause;
+	json_t *o;
+	int rv;
+
+	if (*s != '+')
+		return ctl_parse_account(s, id) ? CTL_OK : CTL_USAGE;
+	if ((cause = phone_number_parse(&number, s)))
+		return cli_usage_error("invalid phone number \"%s\": %s", s, cause);
+	rv = ctl_call(c, json_pack("{s:s,s:s}", "command", "account", "number", number.e164), &o);
+	if (rv)
+		return rv;
+	*id = strtoull(ctl_string(o, "account"), NULL, 16);
+	json_decref(o);
+	fprintf(stderr, "quipuctl: %s belongs to account %016" PRIx64 "\n", number.e164, *id);
+	return CTL_OK;
 }
 
 json_t *ctl_token_request(uint64_t account, uint64_t device, uint64_t ttl_s)

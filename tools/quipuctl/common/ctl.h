@@ -136,6 +136,10 @@ int ctl_print_json(json_t *o);
 /* Makes ctl_print_json() add the field "node_id" from now on. */
 void ctl_label_json(uint64_t node_id);
 
+/* Sets *id to the account that an argument names by its ID, or by the phone number that it has now.
+ * Returns like ctl_call(). */
+int ctl_find_account(struct ctl *c, const char *s, uint64_t *id);
+
 /* These parse an argument. On failure they print a usage error and return false. */
 bool ctl_parse_account(const char *s, uint64_t *id);
 bool ctl_parse_number(const char *name, const char *s, uint64_t min, uint64_t max, uint64_t *v);

@@ -34,7 +34,9 @@ enum ctl_scope {
 
 /* Definitions of the common arguments, which the help of each command repeats. */
 #define ABOUT_NODE "NODE is a node ID: the node.id setting of that node."
-#define ABOUT_ACCOUNT "ACCOUNT is an account ID of 16 hexadecimal digits."
+#define ABOUT_ACCOUNT                                                                              \
+	"ACCOUNT is an account ID of 16 hexadecimal digits, or the phone number that the account " \
+	"has now, such as +12025550142."
 #define ABOUT_DEVICE "DEVICE is a device number listed by \"quipuctl account show\"."
 
 #endif

@@ -193,8 +193,8 @@ static int ctl_media_held(struct ctl *c)
 	uint64_t account;
 	int rv;
 
-	if (!ctl_parse_account(c->args[0], &account))
-		return CTL_USAGE;
+	if ((rv = ctl_find_account(c, c->args[0], &account)))
+		return rv;
 	objects = json_array();
 	do {
 		json_t *request = json_pack("{s:s,s:o,s:O*}", "command", "media-held", "account",
@@ -267,8 +267,8 @@ static int ctl_media_export(struct ctl *c)
 	uint64_t account;
 	int fd, rv;
 
-	if (!ctl_parse_account(c->args[0], &account))
-		return CTL_USAGE;
+	if ((rv = ctl_find_account(c, c->args[0], &account)))
+		return rv;
 	fd = open(c->args[2], O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0) {
 		err_errno(&e, errno, "cannot create %s", c->args[2]);

@@ -88,9 +88,10 @@ static int ctl_push_retry(struct ctl *c)
 {
 	uint64_t account = 0;
 	json_t *o;
+	int rv;
 
-	if (c->n_args && !ctl_parse_account(c->args[0], &account))
-		return CTL_USAGE;
+	if (c->n_args && (rv = ctl_find_account(c, c->args[0], &account)))
+		return rv;
 	o = ctl_request("push-retry");
 	if (c->n_args)
 		json_object_set_new(o, "account", ctl_account_json(account));
@@ -101,10 +102,12 @@ static int ctl_push_test(struct ctl *c)
 {
 	uint64_t account, device;
 	json_t *o;
+	int rv;
 
-	if (!ctl_parse_account(c->args[0], &account) ||
-	    !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
+	if (!ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
 		return CTL_USAGE;
+	if ((rv = ctl_find_account(c, c->args[0], &account)))
+		return rv;
 	o = ctl_request("push-test");
 	json_object_set_new(o, "account", ctl_account_json(account));
 	json_object_set_new(o, "device", json_integer((json_int_t)device));

@@ -1,5 +1,4 @@
 /* The quipuctl commands that manage accounts, devices and tokens. */
-#include "base/proto/phone_number.h"
 #include "base/timestamp.h"
 #include "gateway/auth/token.h"
 #include "tools/lib/table.h"
@@ -17,23 +16,17 @@ static struct options {
 
 static int ctl_account_show(struct ctl *c)
 {
-	struct phone_number number;
-	const char *cause;
 	struct table t;
 	json_t *o, *d;
 	uint64_t id;
 	size_t i;
 	int rv;
 
-	if (*c->args[0] == '+' && (cause = phone_number_parse(&number, c->args[0])))
-		return cli_usage_error("invalid phone number \"%s\": %s", c->args[0], cause);
-	if (*c->args[0] == '+')
-		o = json_pack("{s:s,s:s}", "command", "account", "number", number.e164);
-	else if (ctl_parse_account(c->args[0], &id))
-		o = json_pack("{s:s,s:o}", "command", "account", "account", ctl_account_json(id));
-	else
-		return CTL_USAGE;
-	rv = ctl_call(c, o, &o);
+	rv = ctl_find_account(c, c->args[0], &id) ?:
+		     ctl_call(c,
+			      json_pack("{s:s,s:o}", "command", "account", "account",
+					ctl_account_json(id)),
+			      &o);
 	if (rv)
 		return rv;
 	if (c->json)
@@ -82,11 +75,12 @@ static int ctl_account_hold(struct ctl *c)
 {
 	uint64_t id;
 	bool on;
+	int rv;
 
 	if (strcmp(c->args[1], "on") && strcmp(c->args[1], "off"))
-		return cli_usage_error("expected \"on\" or \"off\" after the account ID");
-	if (!ctl_parse_account(c->args[0], &id))
-		return CTL_USAGE;
+		return cli_usage_error("expected \"on\" or \"off\" after the account");
+	if ((rv = ctl_find_account(c, c->args[0], &id)))
+		return rv;
 	on = !strcmp(c->args[1], "on");
 	return ctl_execute(c,
 			   json_pack("{s:s,s:o,s:b,s:s*,s:s*}", "command", "account-hold",
@@ -166,12 +160,13 @@ static void print_erased(const json_t *o)
 static int ctl_account_erase(struct ctl *c)
 {
 	uint64_t id;
+	int rv;
 
 	if (!opt.permanent)
 		return cli_usage_error(
 			"erasing an account cannot be undone: confirm with --permanent");
-	if (!ctl_parse_account(c->args[0], &id))
-		return CTL_USAGE;
+	if ((rv = ctl_find_account(c, c->args[0], &id)))
+		return rv;
 	return ctl_show(c,
 			json_pack("{s:s,s:o,s:b}", "command", "account-erase", "account",
 				  ctl_account_json(id), "lost", opt.lost),
@@ -184,9 +179,10 @@ static int change_device(struct ctl *c, bool add)
 	json_t *o, *request;
 	int rv;
 
-	if (!ctl_parse_account(c->args[0], &id) ||
-	    (!add && !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device)))
+	if (!add && !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
 		return CTL_USAGE;
+	if ((rv = ctl_find_account(c, c->args[0], &id)))
+		return rv;
 	request = json_pack("{s:s,s:o}", "command", add ? "device-add" : "device-remove", "account",
 			    ctl_account_json(id));
 	if (!add)
@@ -222,9 +218,10 @@ static int ctl_token(struct ctl *c)
 	json_t *o;
 	int rv;
 
-	if (!ctl_parse_account(c->args[0], &account) ||
-	    !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
+	if (!ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
 		return CTL_USAGE;
+	if ((rv = ctl_find_account(c, c->args[0], &account)))
+		return rv;
 	rv = ctl_call(c, ctl_token_request(account, device, opt.ttl_s), &o);
 	if (rv)
 		return rv;
@@ -254,11 +251,10 @@ static const struct cli_command command_table[] = {
 	{ "account add", "[ID]", "Create an account and print its ID", RUN(ctl_account_add),
 	  .description = "ID consists of 16 hexadecimal digits and is random by default.",
 	  .example = "quipuctl account add" },
-	{ "account show", "ACCOUNT|+NUMBER", "Show an account's shard, inbox range and devices",
+	{ "account show", "ACCOUNT", "Show an account's shard, inbox range and devices",
 	  RUN(ctl_account_show),
 	  .description = "The records in an inbox are numbered from 1. \"oldest\" and \"end\" "
-			 "delimit those that are still stored. A phone number selects the "
-			 "account that has it now.\n" ABOUT_ACCOUNT,
+			 "delimit those that are still stored.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl account show 1f0c6a52d93be470" },
 	{ "account hold", "ACCOUNT on|off", "Place or release a legal hold on an account",
 	  RUN(ctl_account_hold), .options = "name",

@@ -246,8 +246,8 @@ static int ctl_device_replace(struct ctl *c)
 	json_t *token;
 	int rv;
 
-	if (!ctl_parse_account(c->args[0], &id))
-		return CTL_USAGE;
+	if ((rv = ctl_find_account(c, c->args[0], &id)))
+		return rv;
 	rv = replace_devices(c, id, &device);
 	if (rv == CTL_OK)
 		rv = issue_token(c, id, device, &token);
