@@ -189,13 +189,21 @@ static void describe_hold(struct buf *out, const struct record *r)
 	buf_put(out, hold.reason.data, hold.reason.len);
 }
 
+/* The node is the end of the signing key's name; see msglog_node_key(). */
 static void describe_attestation(struct buf *out, const struct record *r)
 {
 	struct msglog_attestation a;
+	struct cursor *in = &a.note.signatures;
+	const uint8_t *name;
 
-	if (!msglog_attestation_parse(&a, r->payload, r->payload_len, NULL))
-		buf_printf(out, "a replica has carried out the erasures before offset %" PRIu64,
-			   a.note.size);
+	if (msglog_attestation_parse(&a, r->payload, r->payload_len, NULL) ||
+	    !(name = memmem(in->p, cursor_left(in), "/node/", strlen("/node/")))) {
+		buf_puts(out, "malformed attestation");
+		return;
+	}
+	in->p = name + strlen("/node/");
+	buf_printf(out, "node %" PRIu64 " has attested the erasures before offset %" PRIu64,
+		   note_get_number(in, UINT16_MAX), a.note.size);
 }
 
 /* Appends a description of a system record. A double quote is preceded by `escape`; so is a

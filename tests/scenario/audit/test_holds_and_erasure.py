@@ -184,12 +184,15 @@ def test_erasure_is_certified_only_after_every_replica_has_attested(work_dir):
         until(lambda: on_disk(absent, body), "the replication")
         absent.stop()
         node.admin("account-erase", account=hex_id(erased))
-        until(lambda: "has not attested it (payloads still readable: 0)" in
+        until(lambda: "shard 0 lacks the attestation of node 3 (payloads still readable: 0)" in
               certify(auditor, erased, status=NOT_ERASED).stderr, "the others", interval=0.3)
         absent.start()
         await_state(auditor, erased, "complete")
         assert not any(on_disk(n, body) for n in cluster.nodes.values())
         assert "(node 1, node 2, node 3)" in certify(auditor, erased).stdout
+        replay = auditor.run("replay", *auditor.server(), "--kind=attestation",
+                             status=(VERIFIED, DELETED)).stdout
+        assert all(f"node {i} has attested" in replay for i in cluster.nodes)
 
 
 def test_no_file_of_any_node_has_a_payload_once_the_erasure_is_certified(work_dir):
@@ -264,7 +267,7 @@ def test_node_attests_nothing_until_its_conflicts_are_deleted(node, auditor):
           erasures(auditor)[hex_id(erased)] == "complete", "the purge", interval=0.3)
     until(lambda: metric(node, "erasure_stalled_seconds") > 0 or
           erasures(auditor)[hex_id(erased)] == "complete", "the metric", interval=0.3)
-    assert "has not attested" in certify(auditor, erased, status=NOT_ERASED).stderr
+    assert "attestation of node 1" in certify(auditor, erased, status=NOT_ERASED).stderr
     kept.unlink()
     await_state(auditor, erased, "complete")
 

@@ -20,6 +20,7 @@ struct held_account {
 struct shard_progress {
 	uint64_t signers_version; /* of the latest RECORD_SIGNERS, or 0 */
 	struct msglog_signers set;
+	struct msglog_signers current; /* The set of the latest checkpoint. */
 	uint64_t size[MSGLOG_SIGNERS_MAX], time_s[MSGLOG_SIGNERS_MAX]; /* per member */
 	struct erasure_part **committed; /* the parts that await attestations */
 	size_t n_committed, cap;
@@ -233,6 +234,12 @@ void erasures_count_payload(struct erasures *x, uint32_t shard, const struct rec
 
 enum finding_class erasures_add(struct erasures *x, struct reader *reader, const struct record *r)
 {
+	if (record_is_permanent(r->kind)) {
+		struct shard_progress *progress = get_or_add(&x->shards, reader->shard,
+							     sizeof *progress);
+
+		progress->current = reader->signers;
+	}
 	switch (r->kind) {
 	case RECORD_HOLD:
 		if (reader->shard == 0)
@@ -290,6 +297,22 @@ static uint64_t latest_release_ms(const struct erasures *x, uint64_t account)
 	return latest_ms;
 }
 
+static void find_pending(const struct erasures *x, struct erasure_status *s)
+{
+	const struct shard_progress *progress;
+
+	s->pending = s->parts;
+	while (s->pending && s->pending->step == PART_ATTESTED)
+		s->pending = s->pending->next;
+	if (!s->pending || s->pending->step != PART_COMMITTED)
+		return;
+	progress = map_get(&x->shards, s->pending->shard);
+	for (unsigned i = 0; i < progress->current.n; i++)
+		if (progress->set.version != progress->current.version ||
+		    progress->size[i] <= s->pending->committed)
+			s->awaited[s->n_awaited++] = progress->current.signer[i].node;
+}
+
 static struct erasure_status get_status(const struct erasures *x, uint64_t account,
 					const struct erasure_part *parts)
 {
@@ -318,6 +341,7 @@ static struct erasure_status get_status(const struct erasures *x, uint64_t accou
 								  ERASURE_IN_PROGRESS;
 	else
 		s.state = s.held_by ? ERASURE_DEFERRED : ERASURE_COMPLETE;
+	find_pending(x, &s);
 	return s;
 }
 
@@ -353,28 +377,33 @@ const char *erasure_state_name(enum erasure_state state)
 	return names[state];
 }
 
+static void describe_pending(struct buf *out, const struct erasure_status *s)
+{
+	if (s->pending->step != PART_COMMITTED) {
+		buf_printf(out, ", because the leader of shard %u has not ordered the deletions",
+			   s->pending->shard);
+		return;
+	}
+	buf_printf(out, ", because shard %u lacks the attestation of ", s->pending->shard);
+	for (unsigned i = 0; i < s->n_awaited; i++)
+		buf_printf(out, "%snode %u", i ? " and " : "", s->awaited[i]);
+}
+
 void erasure_describe(struct buf *out, const struct erasure_status *s)
 {
-	const struct erasure_part *part = s->parts;
 	char time[TIMESTAMP_SIZE];
 
 	buf_printf(out, "the erasure of account %016" PRIx64 " at %s is ", s->account,
-		   timestamp_format(time, min_u64(part->time_ms, CLOCK_UNIX_MAX_MS)));
+		   timestamp_format(time, min_u64(s->parts->time_ms, CLOCK_UNIX_MAX_MS)));
 	if (s->state == ERASURE_COMPLETE) {
 		buf_puts(out, "complete");
 		return;
 	}
-	while (part && part->step == PART_ATTESTED)
-		part = part->next;
 	if (s->state == ERASURE_DEFERRED)
 		buf_printf(out, "deferred by a hold on account %016" PRIx64, s->held_by);
 	else
 		buf_puts(out, s->state == ERASURE_OVERDUE ? "overdue" : "in progress");
-	if (s->state != ERASURE_DEFERRED && part)
-		buf_printf(out, ", because %s shard %u %s",
-			   part->step == PART_COMMITTED ? "a replica of" : "the leader of",
-			   part->shard,
-			   part->step == PART_COMMITTED ? "has not attested it" :
-							  "has not ordered the deletions");
+	if (s->state != ERASURE_DEFERRED && s->pending)
+		describe_pending(out, s);
 	buf_printf(out, " (payloads still readable: %" PRIu64 ")", s->payloads);
 }

@@ -34,6 +34,10 @@ struct erasure_status {
 	const struct erasure_part *parts; /* The first is the earliest. */
 	uint64_t payloads;		  /* in its inbox, that the latest pass has read */
 	uint64_t held_by;		  /* with ERASURE_DEFERRED */
+	/* The first part that is not attested, or NULL, and the nodes that it awaits. */
+	const struct erasure_part *pending;
+	uint16_t awaited[MSGLOG_SIGNERS_MAX];
+	unsigned n_awaited;
 };
 
 /* An erasure is overdue deadline_ms after it, or after the release of a hold that deferred it. If
