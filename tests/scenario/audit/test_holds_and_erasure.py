@@ -175,6 +175,18 @@ def test_erasure_that_is_not_carried_out_becomes_a_finding_and_survives_a_restar
         until(lambda: metric(node, "erasure_stalled_seconds") == 0, "the metric")
 
 
+def test_each_overdue_erasure_is_one_finding(work_dir):
+    with running(work_dir / "data", [*SETTINGS, "shards.count=1", "retain.period=24h"]) as node:
+        auditor, accounts = Auditor(node, work_dir), [node.account()[0] for _ in range(3)]
+        for account in accounts:
+            node.admin("account-erase", account=account)
+        deadline = "--erasure-deadline", "1s"
+        until(lambda: set(erasures(auditor, *deadline).values()) == {"overdue"}, "the deadline")
+        assert len(auditor.verify(*auditor.server(), *deadline, status=NOT_ERASED)["findings"]) == 3
+        text = auditor.run("verify", *auditor.server(), *deadline, status=NOT_ERASED).stdout
+        assert [text.count(account) for account in accounts] == [1, 1, 1]
+
+
 def test_erasure_is_certified_only_after_every_replica_has_attested(work_dir):
     with Cluster(shards=1, settings=[*SETTINGS, *FAST_RETENTION]) as cluster:
         node, absent = cluster.nodes[1], cluster.nodes[3]

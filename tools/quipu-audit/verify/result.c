@@ -443,16 +443,20 @@ static json_t *erasures_json(const struct audit_result *result)
 	return list;
 }
 
-/* The list starts with the erasures that are not complete. */
+/* The list starts with the overdue erasures, which are findings, and ends with complete ones. */
 static void add_erasure_notes(json_t *notes, const struct audit_result *result)
 {
-	size_t n = 0;
+	size_t unlisted = 0;
 
-	for (; n < result->n_erasures && result->erasures[n].state != ERASURE_COMPLETE; n++)
-		if (n < ERASURE_NOTES_MAX)
-			json_array_append_new(notes, erasure_text(&result->erasures[n]));
-	add_count(notes, "Further erasures that are not complete",
-		  n - min_u64(n, ERASURE_NOTES_MAX));
+	for (size_t i = 0; i < result->n_erasures && result->erasures[i].state != ERASURE_COMPLETE;
+	     i++)
+		if (result->erasures[i].state == ERASURE_OVERDUE)
+			unlisted += i >= RESULT_EVENTS_MAX;
+		else if (json_array_size(notes) < ERASURE_NOTES_MAX)
+			json_array_append_new(notes, erasure_text(&result->erasures[i]));
+		else
+			unlisted++;
+	add_count(notes, "Further erasures that are not complete", unlisted);
 }
 
 /* Returns the limits of this particular audit. */

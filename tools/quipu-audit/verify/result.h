@@ -8,7 +8,7 @@
 
 #include <jansson.h>
 
-#define RESULT_EVENTS_MAX 1000 /* operator actions, and as many signer changes */
+#define RESULT_EVENTS_MAX 1000 /* operator actions, and as many signer changes and erasures */
 
 /* In ascending order of severity. */
 enum verdict {

@@ -94,7 +94,7 @@ static void verify_cluster(struct verifier *v, const struct finding *cut_finding
 }
 
 /* Judges the erasures as of the time of the source, so that an old bundle keeps its result. A
- * shard's finding names its latest overdue erasure. */
+ * shard that has not passed may have withheld the attestations, and gets no further finding. */
 static void check_erasures(struct verifier *v)
 {
 	struct audit_result *result = &v->result;
@@ -106,14 +106,18 @@ static void check_erasures(struct verifier *v)
 						 v->tool->cut.n_shards ? v->tool->cut.time_s : 0));
 	free(result->erasures);
 	result->erasures = erasures_list(v->erasures, &result->n_erasures);
-	for (size_t i = 0; i < result->n_erasures && result->erasures[i].state == ERASURE_OVERDUE;
+	for (size_t i = 0; i < min_u64(result->n_erasures, RESULT_EVENTS_MAX) &&
+			   result->erasures[i].state == ERASURE_OVERDUE;
 	     i++) {
 		const struct erasure_part *first = result->erasures[i].parts;
+		struct shard_result *shard = &result->shards[first->shard];
 		struct buf text = BUF_INIT;
 
+		if (shard->outcome.verdict > VERDICT_OVERDUE)
+			continue;
 		erasure_describe(&text, &result->erasures[i]);
-		outcome_report(&result->shards[first->shard].outcome, VERDICT_OVERDUE, "erasure",
-			       first->offset, "%.*s", (int)text.len, (const char *)text.data);
+		outcome_report(result_add_outcome(shard), VERDICT_OVERDUE, "erasure", first->offset,
+			       "%.*s", (int)text.len, (const char *)text.data);
 		buf_release(&text);
 	}
 }
