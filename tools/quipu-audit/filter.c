@@ -75,6 +75,14 @@ int filter_parse_time(uint64_t *time_ms, const char *text, struct err *e)
 		       "as 90m");
 }
 
+bool filter_is_permanent(const struct filter *f)
+{
+	for (unsigned kind = 0; kind <= RECORD_ATTESTATION; kind++)
+		if (f->kinds >> kind & 1 && !record_is_permanent(kind))
+			return false;
+	return f->kinds;
+}
+
 bool filter_matches(const struct filter *f, const struct record *r)
 {
 	if (f->moved != !!(r->flags & RECORD_MOVED))

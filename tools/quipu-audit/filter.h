@@ -22,6 +22,8 @@ int filter_add_id(struct filter *f, const char *text, bool group, struct err *e)
 int filter_add_kinds(struct filter *f, const char *list, struct err *e);
 int filter_parse_time(uint64_t *time_ms, const char *text, struct err *e);
 
+/* Returns true if the filter selects only kinds of permanent record. */
+bool filter_is_permanent(const struct filter *f);
 bool filter_matches(const struct filter *f, const struct record *r);
 
 #endif

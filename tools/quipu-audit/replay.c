@@ -34,7 +34,9 @@ struct stream {
 	bool has_record;
 	uint64_t previous_lamport; /* of the record before it */
 	bool started;
-	uint64_t gap_end; /* of the last gap that report_gap() has handled */
+	uint64_t gap_end;	/* of the last gap that report_gap() has handled */
+	uint64_t n_permanent;	/* read in this run */
+	uint64_t permanent_end; /* This run has read every permanent record before this offset. */
 	uint64_t committed;
 };
 
@@ -169,9 +171,10 @@ static int report_refresh_error(struct replay *p, const struct err *e)
 /* Later records can show that a gap precedes --since, so it is reported as late as possible. */
 static void report_gap(struct replay *p, struct stream *s, struct gap gap)
 {
+	bool answered = filter_is_permanent(&p->options->filter) && s->permanent_end >= gap.end;
 	char text[ERR_MSG_MAX];
 
-	if (gap.end != s->gap_end && tool_misses_records(p->tool, gap, 0, text)) {
+	if (gap.end != s->gap_end && !answered && tool_misses_records(p->tool, gap, 0, text)) {
 		p->incomplete = true;
 		tool_report(0,
 			    "shard %u: %s; use `quipu-audit verify` to check that "
@@ -179,6 +182,16 @@ static void report_gap(struct replay *p, struct stream *s, struct gap gap)
 			    s->reader.shard, text);
 	}
 	s->gap_end = gap.end;
+}
+
+/* These records state how many permanent ones the shard has had (consensus/fsm/permanent.h). */
+static void count_permanent(struct stream *s, const struct record *r)
+{
+	bool permanent = record_is_permanent(r->kind);
+
+	s->n_permanent += permanent;
+	if ((permanent || r->kind == RECORD_TRIM) && r->seq == s->n_permanent)
+		s->permanent_end = r->offset + 1;
 }
 
 /* Reads the stream's next record, if it has one. */
@@ -193,6 +206,8 @@ static int advance(struct replay *p, struct stream *s)
 		previous = s->reader.gap;
 	}
 	s->has_record = event > READER_END;
+	if (s->has_record)
+		count_permanent(s, &s->record);
 	return event == READER_FAILED ? report_finding(p, &s->reader.finding) : AUDIT_OK;
 }
 

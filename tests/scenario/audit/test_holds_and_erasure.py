@@ -379,7 +379,8 @@ def test_permanent_records_outlive_trims_and_the_pruning_of_hashes(work_dir):
         auditor.run("export", "--backup", backup, work_dir / "second", status=DELETED)
         for source in (auditor.server(), ["--bundle", work_dir / "second"], ["--backup", backup]):
             records = json_lines(auditor.run("replay", *source, "--format=jsonl", "--kind",
-                                             "operator,hold", status=DELETED).stdout)
+                                             "operator,hold").stdout)
+            auditor.run("replay", *source, "--kind=hold,message", status=DELETED)
             assert records[0]["operator"]["action"] == "auditor-grant"
             assert f"placed the hold default on {hex_id(erased)}: case 1" in [
                 r["detail"] for r in records]
@@ -403,6 +404,8 @@ def test_no_permanent_record_can_be_omitted_or_changed(work_dir):
             write_bundle(forged, [log], cut)
             findings = auditor.verify("--bundle", forged, status=FAILED)["findings"]
             assert [f["check"] for f in findings] == [check]
+            auditor.run("replay", "--bundle", forged, "--kind=hold",
+                        status=DELETED if check == "permanent" else FAILED)
 
 
 class Forger:
