@@ -399,6 +399,18 @@ def test_replicas_are_verified_and_the_node_that_differs_is_named(work_dir):
         assert f"Shard 0 on node {culprit}, offset {ack['offset']}:" in result["summary"]
 
 
+def test_altered_record_of_a_leader_suggests_checking_the_replicas(work_dir):
+    with running(work_dir / "data", [*SETTINGS, "shards.count=1", "retain.enabled=no"]) as node:
+        auditor = Auditor(node, work_dir)
+        payload, _ = send_many(node)
+        node.stop()
+        forge_segment(node, payload[:64])
+        node.start()
+        for options in [], ["--replicas"]:
+            text = auditor.run("verify", *auditor.server(), *options, status=FAILED).stdout
+            assert ("with --replicas" in text) == (not options)
+
+
 def assert_names_damage(result, node, offset):
     f, = result["findings"]
     assert (f["node"], f["shard"], f["check"]) == (node, 0, "damaged")
@@ -426,9 +438,12 @@ def test_damaged_replica_is_named_although_it_is_repaired(work_dir, role, option
         payload, offset = send_many(auditor.node)
         until(lambda: on_disk(cluster.nodes[culprit], payload), "the replication")
         damage_segment(cluster.nodes[culprit], payload)
-        result = auditor.audit(*options, status=status)
-        assert_names_damage(result, culprit, offset)
-        assert "restore" not in result["summary"]
+        if options:
+            assert_names_damage(auditor.audit(*options, status=status), culprit, offset)
+        else:
+            text = auditor.run("verify", *auditor.server(), status=status).stdout
+            assert f"\nWarning: Shard 0 on node {culprit}, " in text and "is corrupt" in text
+            assert "restore" not in text
         assert not auditor.audit("--replicas")["findings"]
 
 

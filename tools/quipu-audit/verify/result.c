@@ -459,6 +459,19 @@ static void add_erasure_notes(json_t *notes, const struct audit_result *result)
 	add_count(notes, "Further erasures that are not complete", unlisted);
 }
 
+/* Returns true if a finding can be the fault of a single replica. */
+static bool has_altered_record(const struct audit_result *result)
+{
+	for (uint32_t i = result->tool->first_shard; i < result->tool->end_shard; i++) {
+		const char *check = result->shards[i].outcome.check;
+
+		for (enum finding_class c = FINDING_CHANGED; check && c <= FINDING_TREE; c++)
+			if (!strcmp(check, finding_name(c)))
+				return true;
+	}
+	return false;
+}
+
 /* Returns the limits of this particular audit. */
 static json_t *notes_json(const struct audit_result *result, const json_t *shards)
 {
@@ -481,6 +494,10 @@ static json_t *notes_json(const struct audit_result *result, const json_t *shard
 		  result->lost_shards);
 	add_count(notes, "Older operator actions and signer changes that are not listed",
 		  result->omitted_events);
+	if (t->source->live && !t->verify.replicas && has_altered_record(result))
+		json_array_append_new(notes,
+				      text("Only the leader's replica was read. Repeat the command "
+					   "with --replicas to name the nodes that differ."));
 	if (!t->verify.history)
 		json_array_append_new(notes, text("Without --state, a rollback or a fork since an "
 						  "earlier audit is not detected."));
@@ -603,9 +620,10 @@ void result_print(const json_t *result, bool details)
 	json_array_foreach(findings, i, v) {
 		json_t *line = finding_text(findings, i);
 		bool restore = !strcmp(get_text(v, "check"), finding_name(FINDING_EPOCH));
+		bool warning = !strcmp(get_text(v, "verdict"), verdicts[VERDICT_VERIFIED].name);
 
 		if (line && !json_equal(line, json_object_get(result, "summary")))
-			printf("%s\n", json_string_value(line));
+			printf("%s%s\n", warning ? "Warning: " : "", json_string_value(line));
 		if (json_object_get(v, "evidence"))
 			printf("  The %s are in %s\n",
 			       restore ? "checkpoints from before and after the restore" :
