@@ -188,6 +188,7 @@ static int copy_permanent(struct exporter *x, uint64_t end)
 	r->read_permanent = false;
 	r->stop = UINT64_MAX;
 	gap.n_permanent = r->gap.n_permanent;
+	gap.permanent_end = r->gap.permanent_end;
 	r->gap = gap;
 	return event == READER_END ? AUDIT_OK : tool_report_finding(&r->finding);
 }

@@ -295,8 +295,11 @@ bool tool_misses_records(const struct tool *t, struct gap gap, uint64_t unread,
 	if (gap.newest_ms <= CLOCK_UNIX_MAX_MS)
 		timestamp_format(newest, gap.newest_ms);
 	snprintf(text, ERR_MSG_MAX,
-		 "offsets %" PRIu64 " to %" PRIu64 " are missing from the source%s%s", gap.first,
-		 gap.end - 1, *newest ? ", with times up to " : "", newest);
+		 "offsets %" PRIu64 " to %" PRIu64 " are missing from the source%s%s%s", gap.first,
+		 gap.end - 1, *newest ? ", with times up to " : "", newest,
+		 gap.permanent_end > gap.first ?
+			 ", except for the permanent records, such as operators' actions" :
+			 "");
 	return true;
 }
 

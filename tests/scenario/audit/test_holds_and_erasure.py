@@ -385,6 +385,8 @@ def test_permanent_records_outlive_trims_and_the_pruning_of_hashes(work_dir):
             assert f"placed the hold default on {hex_id(erased)}: case 1" in [
                 r["detail"] for r in records]
         for source in (auditor.server(), ["--bundle", work_dir / "bundle"]):
+            assert "except for the permanent records" in auditor.run("verify", *source,
+                                                                     status=DELETED).stdout
             assert "was closed at" in certify(auditor, erased, *source).stdout
 
 

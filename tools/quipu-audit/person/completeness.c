@@ -42,7 +42,9 @@ static void state_deletions(struct statement *s)
 		s->deleted_until_ms = max_u64(s->deleted_until_ms,
 					      dated ? gap->newest_ms + 1 : UINT64_MAX);
 		if (gap->newest_ms >= b->question.since_ms)
-			ADD(s->missing, "Offsets 0 to %" PRIu64 " of shard %u are missing, %s%s.",
+			ADD(s->missing,
+			    "Offsets 0 to %" PRIu64
+			    " of shard %u are missing, except for permanent records, %s%s.",
 			    gap->end - 1, i,
 			    dated ? "because retention has deleted them. Their latest time is " :
 				    "and no signed record explains that",

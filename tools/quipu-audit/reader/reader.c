@@ -762,7 +762,7 @@ static enum reader_event next_permanent(struct reader *r, struct record *record)
 		return READER_FAILED;
 	}
 	r->permanent_run = page.first == r->permanent_next ? r->permanent_run + 1 : 1;
-	r->permanent_next = page.first + 1;
+	r->permanent_next = r->gap.permanent_end = page.first + 1;
 	if (r->permanent_next == r->gap.end)
 		r->gap.n_permanent = r->permanent_run;
 	return READER_PERMANENT;

@@ -65,6 +65,7 @@ struct gap {
 	uint64_t newest_ms;
 	/* So many records at its end are permanent and have been read, so they are not missing. */
 	uint64_t n_permanent;
+	uint64_t permanent_end; /* The end of the permanent records that were read, or 0. */
 };
 
 struct reader {

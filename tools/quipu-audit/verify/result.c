@@ -479,7 +479,9 @@ static json_t *notes_json(const struct audit_result *result, const json_t *shard
 	json_t *notes = json_array();
 
 	add_erasure_notes(notes, result);
-	add_count(notes, "Records that were deleted before this auditor read them",
+	add_count(notes,
+		  "Records that were deleted before this auditor read them, without the "
+		  "permanent ones",
 		  total(shards, "unseen_records"));
 	add_count(notes, "Payloads that were deleted before this auditor read them",
 		  total(shards, "unseen_payloads"));
