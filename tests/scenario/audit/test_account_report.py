@@ -153,8 +153,12 @@ def test_index_agrees_with_a_scan_of_each_source(story):
     for source in ([*story.server(), "--scan"], ["--bundle", story.directory / "log"],
                    ["--backup", story.back_up("backup")]):
         result = report(story, story.alice, *story.period, source=source)
-        for field in "timeline", "outside_period", "devices", "groups", "proven", "not_proven":
+        for field in "timeline", "outside_period", "devices", "groups":
             assert result[field] == story.result[field]
+        assert "has scanned every" in result["proven"][-1] and "--scan" not in str(result)
+        assert "bundle_sha256" not in result
+    assert "SHA-256 of the bundle" not in story.run("report", hex_id(story.alice),
+                                                    *story.server()).stdout
 
 
 def test_pages_have_sentences_and_no_local_paths(story):
@@ -282,7 +286,8 @@ def test_deleted_period_has_status_5_and_keeps_the_permanent_records(work_dir):
             assert "retention has deleted" in result["missing"][0] and result["received"] == 1
             assert "create account" in result["timeline"][0]["text"]
             result = report(auditor, alice, *extra, "--since", since, "--save", work_dir / "saved")
-            assert result["received"] == 1 and "before number 4" in result["not_proven"][0]
+            assert result["received"] == 1
+            assert extra or "before number 4" in result["not_proven"][0]
         bundle = AccountBundle(work_dir / "saved")
         bundle.remove(next(p for p in bundle.pages() if p.record.kind == TRIM))
         auditor.run("check-report", bundle.write(work_dir / "forged"), status=DELETED)
@@ -305,7 +310,8 @@ def test_report_spans_a_split_a_move_and_a_restore(work_dir):
             result = report(h, h.erin, "--save", work_dir / "saved",
                             source=["--bundle", h.stages[stage].bundle])
             assert messages(result) == [("received", hex_id(h.alice), hex_id(h.erin))] * rounds
-            assert json.loads(h.run("check-report", work_dir / "saved", "--json").stdout) == result
+            checked = json.loads(h.run("check-report", work_dir / "saved", "--json").stdout)
+            assert checked["timeline"] == result["timeline"]
         # Alice has two devices, so her own inbox has a copy of each message.
         result = report(h, h.alice, source=["--bundle", h.stages["split"].bundle])
         assert sum(to == hex_id(h.erin) for _, _, to in messages(result)) == 3

@@ -12,9 +12,11 @@ void answer_add_events(json_t *report, const struct account_bundle *b);
 
 /* Checks that the bundle omits no record whose existence follows from the others, and has no
  * unrelated action of an operator. Adds the sentences `proven`, `not_proven` and `missing` to the
- * report. Returns FINDING_NONE or the class of *f. */
+ * report. `scanned` means that this process has made the bundle from all retained records.
+ * Returns FINDING_NONE or the class of *f. */
 enum finding_class answer_add_proof(json_t *report, const struct account_bundle *b,
-				    const struct msglog_trust *trust, struct finding *f);
+				    const struct msglog_trust *trust, bool scanned,
+				    struct finding *f);
 
 /* Return new JSON strings: a time in the form of RFC 3339, and the ID of an account or group. */
 json_t *answer_time(uint64_t unix_ms);

@@ -11,6 +11,7 @@
 
 struct statement {
 	const struct account_bundle *bundle;
+	bool scanned;
 	json_t *proven, *not_proven, *missing;
 	uint64_t deleted_until_ms; /* No deleted record is as new as this; 0 without a deletion. */
 };
@@ -122,7 +123,12 @@ static enum finding_class check_inbox(struct statement *s, struct finding *f)
 		check_gap(s, &inbox.at[i - 1]->r, inbox.at[i], f);
 		run = i;
 	}
-	if (inbox.n)
+	if (s->scanned)
+		ADD(s->proven,
+		    "This run has scanned every retained record, and has not used the server's "
+		    "index. It lists every message of the period that the source has. A saved "
+		    "bundle does not prove this to a third party.");
+	else if (inbox.n)
 		state_inbox(s, &inbox.at[run]->r, &inbox.at[inbox.n - 1]->r);
 	else
 		ADD(s->not_proven, "That the account received nothing, or that it exists.");
@@ -182,7 +188,7 @@ static enum finding_class check_actions(const struct account_bundle *b, struct f
 
 static void state_limits(struct statement *s, const struct msglog_trust *trust)
 {
-	static const char *const limits[] = {
+	static const char *const without_scan[] = {
 		"That the list of sent messages is complete. That follows from the inbox only if "
 		"the account has received its own copy of each, as it does in groups and with "
 		"several devices.",
@@ -191,6 +197,8 @@ static void state_limits(struct statement *s, const struct msglog_trust *trust)
 		"Apart from what is proven above, completeness rests on the person who made this "
 		"report, and on the server's index unless that person used `--scan`. An auditor "
 		"can check it with `quipu-audit report --scan` and `quipu-audit verify`.",
+	};
+	static const char *const limits[] = {
 		"That the devices and the memberships are complete. They follow from device lists "
 		"and group changes, whose content retention may have deleted. The content of "
 		"changes that concern other members is omitted, which is not verifiable.",
@@ -200,6 +208,12 @@ static void state_limits(struct statement *s, const struct msglog_trust *trust)
 		"server records the metadata, and the messages are encrypted.",
 	};
 
+	if (s->scanned)
+		ADD(s->not_proven,
+		    "That the source has all permanent records among the deleted ones, "
+		    "such as operators' actions. `quipu-audit verify` checks that.");
+	for (size_t i = 0; !s->scanned && i < sizeof without_scan / sizeof *without_scan; i++)
+		json_array_append_new(s->not_proven, json_string(without_scan[i]));
 	for (size_t i = 0; i < sizeof limits / sizeof *limits; i++)
 		json_array_append_new(s->not_proven, json_string(limits[i]));
 	if (!trust->witness_quorum)
@@ -213,9 +227,10 @@ static void state_limits(struct statement *s, const struct msglog_trust *trust)
 }
 
 enum finding_class answer_add_proof(json_t *report, const struct account_bundle *b,
-				    const struct msglog_trust *trust, struct finding *f)
+				    const struct msglog_trust *trust, bool scanned,
+				    struct finding *f)
 {
-	struct statement s = { b, json_array(), json_array(), json_array(), 0 };
+	struct statement s = { b, scanned, json_array(), json_array(), json_array(), 0 };
 
 	*f = (struct finding){ 0 };
 	json_object_set_new(report, "missing", s.missing);

@@ -101,7 +101,8 @@ static void print_text(const json_t *report)
 {
 	printf("%s. %s\n\n", get_text(report, "headline"), get_text(report, "summary"));
 	for (const struct column *c = facts; c->key; c++)
-		printf("%-27s%s\n", c->heading, get_text(report, c->key));
+		if (json_object_get(report, c->key))
+			printf("%-27s%s\n", c->heading, get_text(report, c->key));
 	for (const struct section *s = sections; s->key; s++) {
 		const json_t *items = json_object_get(report, s->key), *item;
 		size_t i;
@@ -191,6 +192,12 @@ static uint64_t bundle_complete_s(const struct account_bundle *b)
 	return time_s;
 }
 
+/* check-report has no source. */
+static bool is_scanned(const struct tool *t)
+{
+	return t->source && (t->report.scan || !t->source->live);
+}
+
 static json_t *new_report(const struct tool *t, const struct account_bundle *b, struct bytes bytes)
 {
 	const struct account_question *q = &b->question;
@@ -198,12 +205,13 @@ static json_t *new_report(const struct tool *t, const struct account_bundle *b, 
 	char cluster[33];
 
 	sha256(bytes.data, bytes.len, digest);
-	return json_pack("{s:o,s:o?,s:o?,s:b,s:o,s:s,s:o,s:o}", "account", answer_id(q->account),
+	return json_pack("{s:o,s:o?,s:o?,s:b,s:o,s:s,s:o,s:o*}", "account", answer_id(q->account),
 			 "since", q->since_ms ? answer_time(q->since_ms) : NULL, "until",
 			 q->until_ms ? answer_time(q->until_ms) : NULL, "all", q->all, "as_of",
 			 answer_time(bundle_complete_s(b) * 1000), "cluster",
 			 hex_encode(cluster, b->cluster, sizeof b->cluster), "trust_sha256",
-			 digest_json(t->trust_sha256), "bundle_sha256", digest_json(digest));
+			 digest_json(t->trust_sha256), "bundle_sha256",
+			 t->report.save || !t->source ? digest_json(digest) : NULL);
 }
 
 static void add_verdict(json_t *report, const struct tool *t, const struct account_bundle *b)
@@ -260,7 +268,8 @@ static int report_bundle(struct tool *t, struct bytes bytes)
 	if (account_bundle_get(&b, bytes, &e)) {
 		status = tool_report(AUDIT_FAILED, "%s", e.msg);
 	} else if (account_bundle_verify(&b, &t->trust, &f) ||
-		   answer_add_proof(report = new_report(t, &b, bytes), &b, &t->trust, &f)) {
+		   answer_add_proof(report = new_report(t, &b, bytes), &b, &t->trust, is_scanned(t),
+				    &f)) {
 		status = tool_report_finding(&f);
 	} else {
 		answer_add_events(report, &b);
@@ -326,7 +335,7 @@ int cmd_report(struct tool *t)
 		status = find_account(t, &number, &q.account);
 	if (status)
 		return status;
-	if (collect_account(t, &q, t->report.scan || !t->source->live, &bundle, &f))
+	if (collect_account(t, &q, is_scanned(t), &bundle, &f))
 		status = tool_report_finding(&f);
 	else
 		status = report_bundle(t, buf_bytes(&bundle));

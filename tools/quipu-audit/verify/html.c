@@ -137,6 +137,8 @@ void html_begin(struct buf *out, const json_t *result, const struct column *fact
 	put_field(out, result, "summary");
 	buf_puts(out, "</p>\n<dl>\n");
 	for (c = facts; c->key; c++) {
+		if (!json_object_get(result, c->key))
+			continue;
 		buf_printf(out, "<dt>%s</dt><dd>", c->heading);
 		if (!strcmp(c->style, "path"))
 			put_source(out, json_string_value(json_object_get(result, c->key)));
