@@ -124,7 +124,7 @@ static void describe_retention(struct buf *out, const struct record *r)
 	} else {
 		for (uint32_t i = 0; i < c.bytes_len; i++)
 			n += (unsigned)__builtin_popcount(c.bytes[i]);
-		buf_printf(out, "released %u payloads among offsets %" PRIu64 " to %" PRIu64, n,
+		buf_printf(out, "deleted %u payloads among offsets %" PRIu64 " to %" PRIu64, n,
 			   c.base, c.end - 1);
 	}
 	buf_release(&command);

@@ -13,7 +13,7 @@ static const struct {
 } requests[] = {
 	{ "account-add", "create account" },
 	{ "account-erase", "erase account" },
-	{ "account-hold", "change a legal hold on account" },
+	{ "account-hold", "legal hold on account" },
 	{ "auditor-grant", "grant a credential to auditor" },
 	{ "auditor-revoke", "revoke the credential of auditor" },
 	{ "device-add", "add a device to account" },
@@ -56,30 +56,46 @@ static void put_value(struct buf *out, const json_t *value)
 	}
 }
 
+/* Returns true if the sentences for a known request express an argument, or if it has no effect. */
+static bool is_expressed(const json_t *action, const char *key, const json_t *value)
+{
+	return (json_is_string(value) && json_equal(value, json_object_get(action, "target"))) ||
+	       (json_is_boolean(value) && (!strcmp(key, "on") || !strcmp(key, "lost"))) ||
+	       (!strcmp(key, "reason") &&
+		json_equal(value, json_object_get(json_object_get(action, "claimed"), key)));
+}
+
 static void put_request(struct buf *out, json_t *action)
 {
 	const char *name = get_text(action, "action"), *request = NULL, *key;
 	const json_t *target = json_object_get(action, "target");
+	json_t *arguments = json_object_get(action, "arguments"), *value;
+	const json_t *on = json_object_get(arguments, "on");
 	unsigned n = 0;
-	json_t *value;
 
 	for (size_t i = 0; i < sizeof requests / sizeof *requests && target; i++)
 		if (!strcmp(name, requests[i].action))
 			request = requests[i].request;
 	buf_printf(out, "Operator %s made a request to ", get_text(action, "actor"));
+	if (request && !strcmp(name, "account-hold"))
+		buf_puts(out, json_is_true(on)	? "place a " :
+			      json_is_false(on) ? "release a " :
+						  "change a ");
 	if (request) {
 		buf_printf(out, "%s ", request);
 		put_value(out, target);
 	} else {
 		buf_printf(out, "run the command %s", name);
 	}
-	json_object_foreach(json_object_get(action, "arguments"), key, value) {
-		if (request && json_is_string(value) && json_equal(value, target))
+	json_object_foreach(arguments, key, value) {
+		if (request && is_expressed(action, key, value))
 			continue;
 		buf_printf(out, "%s%s: ", n++ ? "; " : " (", key);
 		put_value(out, value);
 	}
 	buf_puts(out, n ? ")." : ".");
+	if (request && json_is_true(json_object_get(arguments, "lost")))
+		buf_puts(out, " It applies even if a restore has lost the account or device.");
 }
 
 static void put_action(struct buf *out, const struct record *r)

@@ -143,6 +143,9 @@ def test_report_has_devices_groups_and_operators(story):
     assert events(result, "membership")[0]["text"].startswith("Was removed from group")
     actions = [e["text"] for e in events(result, "operator")]
     assert len(actions) == 4 and "failed with the error" in actions[3]
+    assert actions[0].endswith(f'to place a legal hold on account {alice} (name: c1). '
+                               'The stated reason is "<b>court".')
+    assert f"to release a legal hold on account {alice} (name: none)." in actions[2]
     assert actions[1] == (f'The legal hold "c1" on account {alice} was placed. '
                           'Its reason is "<b>court".')
     assert f"a request to create account {alice}." in result["outside_period"][0]["text"]
@@ -292,12 +295,12 @@ def test_deleted_period_has_status_5_and_keeps_the_permanent_records(work_dir):
         bundle.remove(next(p for p in bundle.pages() if p.record.kind == TRIM))
         auditor.run("check-report", bundle.write(work_dir / "forged"), status=DELETED)
 
-        node.admin("account-erase", account=hex_id(alice))
+        ctl(node, "account", "erase", hex_id(alice), "--permanent")
         erase, = json_lines(auditor.run("replay", *auditor.server(), "--kind=erase", "--since",
                                         since, "--format=jsonl").stdout)
         sentence = f"Account {hex_id(alice)} was closed, and its erasure began."
-        assert sentence in auditor.run("report", hex_id(alice), *auditor.server(), "--since",
-                                       since).stdout
+        text = auditor.run("report", hex_id(alice), *auditor.server(), "--since", since).stdout
+        assert sentence in text and f"to erase account {hex_id(alice)}.\n" in text
         (work_dir / "proof").write_text(auditor.run("prove", *auditor.server(), "--shard=0",
                                                     "--offset", erase["offset"]).stdout)
         assert sentence in auditor.run("check-proof", work_dir / "proof", *auditor.server()).stdout

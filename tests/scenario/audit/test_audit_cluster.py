@@ -255,6 +255,8 @@ def test_record_that_moves_without_its_payload_verifies(work_dir):
                     if r.get("redacted") and r["to"] == f"{recipient.account:016x}"]
 
         until(redacted, "the compaction")
+        assert re.search(r"deleted \d+ payloads", auditor.run(
+            "replay", *auditor.server(), "--kind=redact", status=ACCEPTED).stdout)
         node.stop()
         node.set("retain.enabled=no")
         node.start()

@@ -152,6 +152,7 @@ def test_hold_on_the_account_or_a_sender_defers_an_erasure(node, auditor):
     assert not on_disk(node, kept) and on_disk(node, sent)
     text = certify(auditor, erased).stdout
     assert "every replica of shard 1 (node 1)" in text and "in groups: 1." in text
+    assert "also cover the log files in object storage" in text
 
 
 def test_erasure_that_is_not_carried_out_becomes_a_finding_and_survives_a_restart(work_dir):

@@ -162,7 +162,7 @@ static void put_membership(struct buf *out, struct timeline *t, const struct rec
 static const char *class_text(const struct record *r)
 {
 	static const char *const texts[] = {
-		[CLASS_VOID] = "an empty record, by which a device skips a sequence number",
+		[CLASS_VOID] = "an empty record (a skipped sequence number)",
 		[CLASS_MESSAGE] = "a message",
 		[CLASS_RECEIPT] = "a receipt",
 		[CLASS_CONTROL] = "an edit, reaction, deletion or retry request",

@@ -59,14 +59,15 @@ static json_t *describe_destruction(const struct erasure_status *s, const char *
 			buf_printf(&nodes, "%snode %u", i ? ", " : "", part->nodes[i]);
 		add_sentence(
 			list,
-			"By %s, every replica of shard %u (%.*s) had signed that its log files, "
-			"including any in a bucket, set aside after a fault or left from a "
-			"transfer, and its journal no longer contain the content of any message in "
-			"the account's inbox.",
+			"By %s, every replica of shard %u (%.*s) had signed that its log files and "
+			"its journal no longer contain the content of any message in the account's "
+			"inbox.",
 			format_time(time, part->attested_s), part->shard, (int)nodes.len,
 			(const char *)nodes.data);
 		buf_release(&nodes);
 	}
+	add_sentence(list, "Those signatures also cover the log files in object storage, damaged "
+			   "files that a node had kept, and files from unfinished transfers.");
 	add_sentence(list,
 		     "This audit has verified those signatures and the log of all shards, "
 		     "which is complete up to %s. It has found no such content.",
