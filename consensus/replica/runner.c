@@ -284,6 +284,7 @@ int shard_open(struct shard *s, struct err *e)
 		return 0;
 	}
 	if (rv) {
+		s->faulty = true; /* Other handlers may still run before the node has stopped. */
 		*e = cause;
 		return err_wrap(e, "shard %u", id);
 	}
