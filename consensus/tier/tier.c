@@ -27,7 +27,7 @@
 #define POLL_MS 500 /* between two searches for a job in a shard that had none */
 #define RETRY_MIN_MS 500
 #define RETRY_MAX_MS 30000
-#define COMMIT_ATTEMPTS_MAX 250 /* one per tick, while the shard is busy */
+#define COMMIT_ATTEMPTS_MAX 50 /* one per tick, while the shard is busy */
 #define READ_RETRY_MS 1000
 #define SWEEP_PERIODS 30	 /* scan periods between sweeps if no object has become obsolete */
 #define FAILURE_MEMORY_MS 600000 /* A failed read that is not repeated counts for this long. */
