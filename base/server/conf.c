@@ -266,7 +266,7 @@ static int set_value(struct conf *c, const struct setting *setting, const char *
 /* Parses the N of a [peers] entry `N = host:port`. Returns 0 if it is not a valid node ID. */
 static uint64_t parse_node_id(const char *key)
 {
-	uint64_t id;
+	uint64_t id = 0;
 
 	return *key != '0' && decimal_parse(key, strlen(key), NODE_ID_MAX, &id) ? id : 0;
 }
