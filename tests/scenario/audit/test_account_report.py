@@ -345,6 +345,9 @@ def test_phone_number_leads_to_the_account_for_auditors_and_operators_only(work_
         hold = run_program("quipuctl", "--data", node.data, "account", "hold", number, "on")
         assert f"{number} belongs to account {phone.account}" in hold.stderr
         assert [h["account"] for h in node.admin("account-holds")["holds"]] == [phone.account]
+        for command in (["account", "erase", number, "--permanent"],
+                        ["device", "remove", number, "2", "--lost"]):
+            run_program("quipuctl", "--data", node.data, *command, status=2)
         with pytest.raises(AdminError, match="no account has"):
             node.admin("account", number="+46701234568")
         for token in None, phone.token:

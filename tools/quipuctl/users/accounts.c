@@ -160,13 +160,12 @@ static void print_erased(const json_t *o)
 static int ctl_account_erase(struct ctl *c)
 {
 	uint64_t id;
-	int rv;
 
 	if (!opt.permanent)
 		return cli_usage_error(
 			"erasing an account cannot be undone: confirm with --permanent");
-	if ((rv = ctl_find_account(c, c->args[0], &id)))
-		return rv;
+	if (!ctl_parse_account(c->args[0], &id))
+		return CTL_USAGE;
 	return ctl_show(c,
 			json_pack("{s:s,s:o,s:b}", "command", "account-erase", "account",
 				  ctl_account_json(id), "lost", opt.lost),
@@ -181,6 +180,10 @@ static int change_device(struct ctl *c, bool add)
 
 	if (!add && !ctl_parse_number("DEVICE", c->args[1], 1, UINT32_MAX, &device))
 		return CTL_USAGE;
+	if (opt.lost && *c->args[0] == '+')
+		return cli_usage_error(
+			"--lost requires an account ID, because the restore may have "
+			"given the number back to an earlier owner");
 	if ((rv = ctl_find_account(c, c->args[0], &id)))
 		return rv;
 	request = json_pack("{s:s,s:o}", "command", add ? "device-add" : "device-remove", "account",
@@ -269,8 +272,10 @@ static const struct cli_command command_table[] = {
 	  .example = "quipuctl account holds" },
 	{ "account erase", "ACCOUNT", "Permanently delete an account's devices and inbox",
 	  RUN(ctl_account_erase), .options = "permanent lost",
-	  .description = "Requires --permanent. The account's stored messages are deleted in "
-			 "the background. A hold defers that until it is released.\n" ABOUT_ACCOUNT,
+	  .description =
+		  "Requires --permanent. The account's stored messages are deleted in "
+		  "the background. A hold defers that until it is released.\n"
+		  "ACCOUNT is an account ID. A phone number is not accepted, because it can pass to another account.",
 	  .example = "quipuctl account erase 1f0c6a52d93be470 --permanent" },
 	{ "token", "ACCOUNT DEVICE", "Issue an access token for a device", RUN(ctl_token),
 	  .options = "ttl",
