@@ -190,7 +190,7 @@ static enum finding_class add_attestation(struct erasures *x, struct reader *rea
 	}
 	if (a.note.size > progress->size[a.member]) {
 		progress->size[a.member] = a.note.size;
-		progress->time_s[a.member] = a.time_s;
+		progress->time_s[a.member] = min_u64(a.time_s, r->time_ms / 1000);
 	}
 	complete_parts(progress, r->offset);
 	return FINDING_NONE;
