@@ -325,8 +325,9 @@ bool tool_ends_early(const struct tool *t, uint64_t since_ms, uint64_t until_ms,
 	if ((!starts_later && until_ms <= complete_ms) || is_current(t, complete_s))
 		return false;
 	snprintf(text, ERR_MSG_MAX,
-		 "the source is complete only up to %s, which is before the %s of the period",
-		 timestamp_format(time, complete_ms), starts_later ? "start" : "end");
+		 "the source is complete only up to %s, which is before the %s of the period%s",
+		 timestamp_format(time, complete_ms), starts_later ? "start" : "end",
+		 t->source && t->source->live ? " (check the clock of this machine)" : "");
 	return true;
 }
 
