@@ -614,8 +614,7 @@ void retention_scan_remote(struct shard *s, uint32_t i, bool in_pass, struct buf
 	*summaries = (struct buf)BUF_INIT;
 }
 
-/* Assumes the worst: that the last record has the longest TTL, and that any hold covers it. The
- * shard's last object stays, because only a listed object lets a sweep notice a wrong bucket. */
+/* Assumes the worst: that the last record has the longest TTL, and that any hold covers it. */
 void retention_scan_lost(struct shard *s, uint32_t i)
 {
 	struct retention_scan *scan = new_segment_scan(s, i, false);
@@ -626,8 +625,7 @@ void retention_scan_lost(struct shard *s, uint32_t i)
 		scan->n_live = 1;
 		scan->last_expiry_ms = last.time_ms + scan->ttl_ms;
 	} else if (!keep_for_readers(scan, &last)) {
-		scan->n_kept = policy_held_keys(shard_fsm(s)).len ||
-			       store_tier_state(shard_store(s)).n_objects == 1;
+		scan->n_kept = policy_held_keys(shard_fsm(s)).len > 0;
 	}
 	scan->complete = true;
 	act_on_findings(scan, node_now_ms(s->node));

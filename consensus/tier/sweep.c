@@ -63,7 +63,6 @@ static int on_listed(void *arg, const char *file, struct err *e)
 			       s->directory);
 	if (entry) {
 		entry->found = true;
-		s->n_found++;
 	} else if (find_number(number, s->obsolete.data, s->obsolete.len / sizeof number,
 			       sizeof number)) {
 		buf_printf(&s->to_delete, "%s/%s", s->directory, file);
@@ -130,10 +129,6 @@ int sweep_run(struct sweep *s, struct bucket *b, struct err *e)
 			       "cannot delete obsolete objects: %s/%016" PRIx64
 			       " is from another cluster, or from a history that was discarded",
 			       s->directory, s->foreign);
-	/* An unmounted directory or a wrong bucket must not pass for one without obsolete files. */
-	if (s->n && !s->n_found)
-		return err_set(e, ERR_NOT_FOUND, "the bucket has none of the objects of %s",
-			       s->directory);
 	return delete_files(s, b, e);
 }
 

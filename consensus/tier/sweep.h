@@ -19,7 +19,7 @@ struct sweep {
 	char directory[TIER_NAME_SIZE];
 	struct tier_state state;
 	struct sweep_entry *objects;
-	uint32_t n, cap, n_listed, n_found, n_samples;
+	uint32_t n, cap, n_listed, n_samples;
 	struct tier_object samples[SWEEP_SAMPLES];
 	struct buf obsolete;  /* See store_list_obsolete(). */
 	struct buf to_delete; /* NUL-terminated names */
@@ -32,8 +32,7 @@ struct sweep {
 int sweep_prepare(struct sweep *s, struct store *store, struct err *e);
 
 /* Blocks, and may run on any thread. Returns 0 if no obsolete file remains, ERR_EXISTS for a file
- * from another history, ERR_AGAIN if the replica may be lagging, ERR_NOT_FOUND if the directory has
- * none of the objects, or the bucket's error. */
+ * from another history, ERR_AGAIN if the replica may be lagging, or the bucket's error. */
 int sweep_run(struct sweep *s, struct bucket *b, struct err *e);
 
 /* Logs and counts the objects that were missing or damaged, and that the state still lists. */

@@ -43,6 +43,7 @@ struct job {
 	struct disk *disk;
 	uint32_t shard, min_block_bytes;
 	uint64_t term, started_ms;
+	struct tier_marker marker;
 	struct tier_object object;
 	int status;
 	struct err err;
@@ -68,8 +69,7 @@ struct tier_shard {
 	} backoffs[JOB_KINDS];
 	uint64_t n_sampled; /* see sweep.first_sample */
 	uint64_t swept_ms, swept_garbage;
-	uint64_t wanted_end, swept_end; /* arguments of tier_deletions_done() */
-	bool sees_objects; /* this node has found or stored one of the listed objects */
+	uint64_t wanted_end, swept_end;	      /* arguments of tier_deletions_done() */
 	uint64_t postponed_end, postponed_ms; /* see tier_postponed_end(), and since when */
 	uint64_t unreadable; /* the number of an object that could not be evicted */
 	uint64_t n_missing;  /* objects that the latest sweep did not find */
@@ -251,6 +251,9 @@ static void run_upload(struct disk_work *w)
 	struct job *job = container_of(w, struct job, work);
 	struct tier_object *o = &job->object;
 
+	job->status = tier_check_marker(job->bucket, job->marker, &job->err);
+	if (job->status)
+		return;
 	if (o->kind == TIER_TILE)
 		job->status = tier_upload(job->bucket, o, job->min_block_bytes / 4,
 					  tier_read_buffer, &job->content, &job->err);
@@ -260,6 +263,14 @@ static void run_upload(struct disk_work *w)
 	else
 		job->status = tier_upload_segment(job->bucket, job->disk, job->dir, o,
 						  job->min_block_bytes, &job->err);
+	if (job->status)
+		return;
+	if (job->marker.number) { /* A mount may have gone meanwhile. */
+		job->status = tier_check_marker(job->bucket, job->marker, &job->err);
+	} else {
+		job->marker.number = o->number;
+		job->status = tier_put_marker(job->bucket, job->marker, &job->err);
+	}
 }
 
 static void on_committed(struct shard_call *c, int status, const struct fsm_result *r)
@@ -275,7 +286,6 @@ static void on_committed(struct shard_call *c, int status, const struct fsm_resu
 		abandon_job(t);
 		return;
 	}
-	t->shards[t->job.shard].sees_objects = true;
 	metric_add(M_TIER_WRITTEN_BYTES, o->bytes);
 	log_event(LOG_INFO, "tier_uploaded",
 		  "object=%s kind=%s base=%" PRIu64 " end=%" PRIu64 " generation=%u bytes=%" PRIu64,
@@ -318,12 +328,6 @@ static void on_uploaded(struct disk_work *w)
 	finish_job(t);
 }
 
-/* A node with a wrong setting must not spread the objects of a shard over two buckets. */
-static bool uses_right_bucket(const struct tier *t, struct store *store, uint32_t shard)
-{
-	return t->shards[shard].sees_objects || !store_tier_state(store).n_objects;
-}
-
 static void on_numbered(struct shard_call *c, int status, const struct fsm_result *r)
 {
 	struct tier *t = c->arg;
@@ -333,12 +337,12 @@ static void on_numbered(struct shard_call *c, int status, const struct fsm_resul
 
 	if (!store)
 		return;
-	if (status || r->status || !is_open(store, &job->object) ||
-	    !uses_right_bucket(t, store, job->shard)) {
+	if (status || r->status || !is_open(store, &job->object)) {
 		abandon_job(t);
 		return;
 	}
 	state = store_tier_state(store);
+	job->marker = store_tier_marker(store);
 	job->object.number = state.number;
 	tier_object_set_name(&job->object, job->shard, state.home);
 	memcpy(job->dir, store_files(store).dir, sizeof job->dir);
@@ -354,8 +358,7 @@ static bool start_upload(struct tier *t, struct shard *s)
 	struct store *store = shard_store(s);
 	struct tier_object o;
 
-	if (s->role != RAFT_GROUP_LEADER || disk_monitor_shard_level(s) >= PRESSURE_READONLY ||
-	    !uses_right_bucket(t, store, s->id))
+	if (s->role != RAFT_GROUP_LEADER || disk_monitor_shard_level(s) >= PRESSURE_READONLY)
 		return false;
 	/* The files that could not be evicted can replace their object. */
 	if (store_next_eviction(store, &o) && o.number == t->shards[s->id].unreadable &&
@@ -414,7 +417,11 @@ static void run_sweep(struct disk_work *w)
 
 	job->status = tier_clear_scratch(job->disk, &job->err);
 	if (!job->status)
+		job->status = tier_check_marker(job->bucket, job->marker, &job->err);
+	if (!job->status)
 		job->status = sweep_run(&job->sweep, job->bucket, &job->err);
+	if (!job->status)
+		job->status = tier_check_marker(job->bucket, job->marker, &job->err);
 }
 
 static void on_swept(struct disk_work *w)
@@ -426,7 +433,6 @@ static void on_swept(struct disk_work *w)
 
 	if (!store)
 		return;
-	ts->sees_objects |= job->sweep.n_found > 0;
 	if (job->sweep.listed)
 		ts->n_missing = sweep_report_missing(&job->sweep, store);
 	/* A damaged object stays in the sample, so that its alert lasts. */
@@ -449,13 +455,13 @@ static bool start_sweep(struct tier *t, struct shard *s)
 	uint64_t periods = ts->swept_garbage != state.n_garbage || ts->n_missing ? 1 :
 										   SWEEP_PERIODS;
 	bool is_due = s->role == RAFT_GROUP_LEADER &&
-		      (age_ms >= periods * node_config(t->node)->retention.period_ms ||
-		       !uses_right_bucket(t, shard_store(s), s->id));
+		      age_ms >= periods * node_config(t->node)->retention.period_ms;
 	struct job *job;
 
 	if (!state.home || (!is_due && ts->wanted_end == ts->swept_end))
 		return false;
 	job = new_job(t, s, JOB_SWEEP);
+	job->marker = store_tier_marker(shard_store(s));
 	job->erased_end = ts->wanted_end;
 	job->sweep.shard = s->id;
 	job->sweep.is_current = s->role == RAFT_GROUP_LEADER;

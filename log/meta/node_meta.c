@@ -8,7 +8,7 @@
 #include <string.h>
 
 /* The version also covers the formats that have none of their own: commands and state rows. */
-static const struct checked_format format = { "QUIPUNM1", "node.meta file", 7 };
+static const struct checked_format format = { "QUIPUNM1", "node.meta file", 8 };
 
 void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 {

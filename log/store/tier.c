@@ -25,6 +25,13 @@ struct tier_state store_tier_state(struct store *s)
 	return state;
 }
 
+struct tier_marker store_tier_marker(struct store *s)
+{
+	struct tier_state state = store_tier_state(s);
+
+	return (struct tier_marker){ s->cfg.shard, state.home, state.marker };
+}
+
 static void save_state(struct store *s, const struct tier_state *state)
 {
 	row_set(s, T_STORE_TIER, "state", 5, state, sizeof *state);
@@ -183,6 +190,8 @@ bool store_commit_upload(struct store *s, const struct tier_object *o)
 	    o->base != state.open_base || !is_needed(s, &state, o))
 		return false;
 	state.open_kind = 0;
+	if (!state.marker)
+		state.marker = o->number;
 	if (store_get_object(s, o->kind, o->base, &old))
 		make_obsolete(s, &state, old.number);
 	else

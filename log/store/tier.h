@@ -23,6 +23,7 @@ struct tier_state {
 	uint64_t cold_end; /* See store_set_cold_end(). */
 	uint64_t home;	   /* See tier_directory(). It is 0 before the first upload. */
 	uint64_t number;   /* Of the latest upload. */
+	uint64_t marker;   /* The number of the first committed one, or 0. See tier_marker. */
 	/* That upload, unless it has been committed or cancelled. The kind is then 0. */
 	uint64_t open_kind, open_base;
 	uint64_t tile, tiles_end; /* The leaves per tile, and the end of the last tile. */
@@ -31,6 +32,7 @@ struct tier_state {
 };
 
 struct tier_state store_tier_state(struct store *s);
+struct tier_marker store_tier_marker(struct store *s);
 
 /* Returns false if there is no such object. */
 bool store_get_object(struct store *s, enum tier_kind kind, uint64_t base, struct tier_object *out);

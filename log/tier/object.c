@@ -93,6 +93,42 @@ int tier_get_block(struct bucket *b, const struct tier_object *o, uint32_t block
 	return rv;
 }
 
+/* ---- Markers ----------------------------------------------------------------------------- */
+
+static const char *marker_name(char out[TIER_NAME_SIZE], struct tier_marker m)
+{
+	snprintf(out, TIER_NAME_SIZE, "markers/%04u-%016" PRIx64 "-%016" PRIx64, m.shard % 10000,
+		 m.home, m.number);
+	return out;
+}
+
+int tier_check_marker(struct bucket *b, struct tier_marker m, struct err *e)
+{
+	struct buf content = BUF_INIT;
+	char name[TIER_NAME_SIZE];
+	int rv = m.number ? b->ops->get(b, marker_name(name, m), 0, 1, &content, e) : 0;
+
+	buf_release(&content);
+	if (rv != ERR_NOT_FOUND)
+		return rv;
+	return err_set(e, ERR_CONFIG, "tier.location is not the bucket of shard %u: it lacks %s",
+		       m.shard, name);
+}
+
+static int produce_marker(void *, struct buf *out, struct err *)
+{
+	buf_u8(out, '\n');
+	return 0;
+}
+
+int tier_put_marker(struct bucket *b, struct tier_marker m, struct err *e)
+{
+	char name[TIER_NAME_SIZE];
+	int rv = b->ops->put(b, marker_name(name, m), 1, produce_marker, NULL, e);
+
+	return rv ? rv : tier_check_marker(b, m, e);
+}
+
 /* ---- Uploading --------------------------------------------------------------------------- */
 
 struct upload {

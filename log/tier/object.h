@@ -58,6 +58,18 @@ static inline bool tier_is_lost(int status)
 int tier_get_block(struct bucket *b, const struct tier_object *o, uint32_t block, struct buf *out,
 		   struct err *e);
 
+/* A shard's first upload also stores a *marker*, which is never deleted. A location without it is
+ * not the shard's, but an empty mount point or a wrong setting. Nothing is uploaded there, and the
+ * absence of an object proves nothing. */
+struct tier_marker {
+	uint32_t shard;
+	uint64_t home, number; /* of that upload; `number` is 0 if none has been committed */
+};
+/* Returns 0 if the marker exists or its number is 0, ERR_CONFIG if not, or the bucket's error. */
+int tier_check_marker(struct bucket *b, struct tier_marker m, struct err *e);
+/* Stores the marker, and checks it. */
+int tier_put_marker(struct bucket *b, struct tier_marker m, struct err *e);
+
 /* Reads the bytes [offset, offset + n) of an object's content into `p`. */
 typedef int tier_content_fn(void *arg, void *p, size_t n, uint64_t offset, struct err *e);
 

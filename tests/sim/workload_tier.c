@@ -33,7 +33,7 @@ void tier_workload_start(struct run *r)
 
 static bool is_in_shard(const struct bucket_sim_object *o, uint32_t shard)
 {
-	return strtoul(o->name, NULL, 10) == shard;
+	return *o->name != 'm' && strtoul(o->name, NULL, 10) == shard; /* not a marker */
 }
 
 /* ---- Erasures ---------------------------------------------------------------------------- */

@@ -10,7 +10,7 @@
 
 #include <jansson.h>
 
-#define BACKUP_FORMAT 8
+#define BACKUP_FORMAT 9
 #define BACKUP_JSON "backup.json"
 #define BACKUP_LOCK "lock"
 #define BACKUP_TOKEN_LEN 32	     /* characters in the lock of a bucket */

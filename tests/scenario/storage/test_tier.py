@@ -283,7 +283,6 @@ def test_lost_segment_expires_and_is_trimmed_by_its_age(node, bucket):
     (alice,), (bob,), (held,) = new_accounts(node, 3)
     lost, = fill(node, alice, bob, 1)
     await_tiered(bucket, [node], lost)
-    await_tiered(bucket, [node], *fill(node, alice, held, 1))
     end = lose_object(node, bucket, lost)
 
     def trimmed():
@@ -310,17 +309,17 @@ def test_empty_mount_point_does_not_pass_for_a_bucket_without_the_payload(node, 
     (alice,), (erased,) = new_accounts(node, 2)
     secret, = fill(node, alice, erased, 1)
     await_tiered(bucket, [node], secret)
-    node.stop()
     away = bucket.rename(bucket.with_name("away"))
     bucket.mkdir()
-    node.start().admin("retention-minimum", seconds=0)
+    node.admin("retention-minimum", seconds=0)
     node.admin("retention-ttl", seconds=1)
-    until(lambda: node.admin("account", account=hex_id(erased))["oldest"] == 2, "the expiry")
+    until(lambda: not node.admin("retention")["shards"][0]["remote_bytes"], "the trim")
+    node.admin("retention-minimum", seconds=86400)
     node.admin("account-erase", account=hex_id(erased))
-    until(lambda: metric(node, "erasure_stalled_seconds") > 4, "the metric")
-    assert node.admin("retention")["shards"][0]["remote_bytes"]
+    until(lambda: metric(node, "erasure_stalled_seconds") > 6, "the metric")
+    assert not is_erased(auditor) and not objects(bucket) and in_bucket(away, secret)
     away.rename(bucket)
-    until(lambda: is_erased(auditor), "the attestation", interval=0.3)
+    until(lambda: is_erased(auditor), "the attestation", 2 * WAIT_S, 0.3)
     assert not in_bucket(bucket, secret)
 
 
@@ -487,10 +486,11 @@ def test_backup_is_complete_without_the_bucket(node, bucket, work_dir):
                          status=1)
     assert "set tier.location" in result.stderr
 
-    old_directory, = bucket.iterdir()
+    old_directory, = bucket.glob("0000-*")
     shutil.rmtree(old_directory)
     restore(auditor, backup, f"tier.location={bucket}")
     assert inbox(node, bob) == bodies and not old_directory.exists()
+    await_tiered(bucket, [node], *fill(node, bob, alice, 1))
 
 
 def test_restore_repeats_the_uploads_and_erasures_of_a_continuous_backup(node, bucket, work_dir):

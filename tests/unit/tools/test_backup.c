@@ -56,9 +56,9 @@ static void test_invalid_backup_json_is_rejected(void **state)
 		const char *original, *replacement;
 		int code;
 	} changes[] = {
-		{ "\"format\": 8", "\"format\": 7", ERR_VERSION },
-		{ "\"format\": 8", "\"format\": 9", ERR_VERSION },
-		{ "\"format\": 8", "\"format\": \"8\"", ERR_FORMAT },
+		{ "\"format\": 9", "\"format\": 8", ERR_VERSION },
+		{ "\"format\": 9", "\"format\": 10", ERR_VERSION },
+		{ "\"format\": 9", "\"format\": \"9\"", ERR_FORMAT },
 		{ "\"log\"", "\"other\"", ERR_FORMAT },
 		{ "\"id\": \"0123", "\"id\": \"../3", ERR_FORMAT },
 		{ "\"first\": 3", "\"first\": 0", ERR_FORMAT },

@@ -67,5 +67,7 @@ int restore_objects(const struct restore_objects *r, struct store *store, uint32
 	store_set_tier_home(store, r->restore_id);
 	rv = store_walk_objects(store, visit_object, &s, e);
 	buf_release(&s.content);
+	if (!rv && !s.status && store_tier_state(store).marker && r->bucket)
+		rv = tier_put_marker(r->bucket, store_tier_marker(store), e);
 	return rv || s.status ? err_wrap(e, "shard %u", shard) : 0;
 }
