@@ -96,8 +96,8 @@ void store_hold(struct store *s, bool on)
 
 struct stray_search {
 	struct store *store;
-	const char *dir;
-	bool found;
+	char dir[48];
+	bool deletes, found;
 	int status;
 	struct err *e;
 };
@@ -112,34 +112,50 @@ static bool is_listed(struct store *s, uint64_t base, uint32_t gen)
 	return seg && !seg->remote && seg->generation == gen;
 }
 
-static void delete_if_stray(void *arg, const char *name, bool is_dir)
+static void visit_file(void *arg, const char *name, bool is_dir)
 {
 	struct stray_search *x = arg;
 	struct disk *disk = x->store->disk;
+	const struct segment *seg;
 	char path[320];
 	uint64_t base;
 	uint32_t gen;
 
 	if (is_dir || x->status || sscanf(name, "%16" SCNx64 ".%" SCNu32, &base, &gen) != 2 ||
-	    base >= x->store->meta.next_offset || is_listed(x->store, base, gen))
+	    is_listed(x->store, base, gen))
 		return;
-	snprintf(path, sizeof path, "%s/%s", x->dir, name);
-	log_event(LOG_INFO, "stray_file_deleted", "path=%s", log_quote(path));
-	x->status = disk->ops->unlink(disk, path, x->e);
-	x->found = true;
+	seg = segment_by_base(x->store, base);
+	if (!x->deletes) {
+		x->found |= !seg || gen != seg->target_generation; /* else a running compaction's */
+	} else if (base < x->store->meta.next_offset) {
+		snprintf(path, sizeof path, "%s/%s", x->dir, name);
+		log_event(LOG_INFO, "stray_file_deleted", "path=%s", log_quote(path));
+		x->status = disk->ops->unlink(disk, path, x->e);
+		x->found = true;
+	}
+}
+
+static int search_strays(struct stray_search *x)
+{
+	struct disk *disk = x->store->disk;
+
+	snprintf(x->dir, sizeof x->dir, "%s/seg", x->store->dir);
+	return disk->ops->list(disk, x->dir, visit_file, x, x->e) ?: x->status;
 }
 
 int store_delete_strays(struct store *s, struct err *e)
 {
-	char dir[48];
-	struct stray_search x = { .store = s, .dir = dir, .e = e };
-	int rv;
+	struct stray_search x = { .store = s, .deletes = true, .e = e };
+	int rv = search_strays(&x);
 
-	snprintf(dir, sizeof dir, "%s/seg", s->dir);
-	rv = s->disk->ops->list(s->disk, dir, delete_if_stray, &x, e);
-	if (rv || x.status || !x.found)
-		return rv ? rv : x.status;
-	return s->disk->ops->fsync_dir(s->disk, dir, e);
+	return rv || !x.found ? rv : s->disk->ops->fsync_dir(s->disk, x.dir, e);
+}
+
+bool store_has_strays(struct store *s)
+{
+	struct stray_search x = { .store = s };
+
+	return search_strays(&x) || x.found;
 }
 
 static bool load_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)

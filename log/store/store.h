@@ -178,6 +178,9 @@ bool store_deletions_done(struct store *s, uint64_t end);
  * the first append. Blocks, and returns 0 or a disk error. */
 int store_delete_strays(struct store *s, struct err *e);
 
+/* Returns true if any such file remains, or the directory cannot be listed. Blocks. */
+bool store_has_strays(struct store *s);
+
 /* Acquires or releases a counted hold that prevents file deletion, for example while a snapshot
  * is sent. */
 void store_hold(struct store *s, bool on);

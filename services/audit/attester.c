@@ -48,13 +48,14 @@ static void destroy_payloads(struct attester *a, struct fsm *m, uint64_t end)
 	}
 }
 
-/* The files in CONFLICTS_DIR may be the only copy of acknowledged messages, so only an operator
- * deletes them. */
-static bool clear_other_files(struct attester *a, uint32_t shard)
+/* The files in CONFLICTS_DIR, and the segments of a log that was reverted, may be the only copy of
+ * acknowledged messages, so an erasure does not delete them. */
+static bool clear_other_files(struct attester *a, struct fsm *m)
 {
+	uint32_t shard = m->shard;
 	bool was_withheld = a->waits[shard].withheld;
 
-	a->waits[shard].withheld = conflict_files_exist(a->node);
+	a->waits[shard].withheld = conflict_files_exist(a->node) || store_has_strays(m->store);
 	if (a->waits[shard].withheld && !was_withheld)
 		log_event(LOG_WARN, "attestation_withheld", "shard=%u", shard);
 	return install_clear_leftovers(a->node, shard) && !a->waits[shard].withheld;
@@ -76,7 +77,7 @@ static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_k
 	if (!size || audit_is_attested(m, node, size, set.version))
 		return false;
 	/* A repetition for another signer set leaves the files that were set aside since. */
-	if (!audit_is_attested(m, node, size, 0) && !clear_other_files(a, m->shard))
+	if (!audit_is_attested(m, node, size, 0) && !clear_other_files(a, m))
 		return false;
 	msglog_attestation_put(&note, &set, size, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);

@@ -28,7 +28,7 @@ struct attester {
 		 * destroyed, and the one for which that is true once `purge_mark` is reached. */
 		uint64_t destroyed_end, purging_end;
 		uint64_t purge_mark; /* 0 unless the replica waits for a purge */
-		bool withheld;	     /* because of the files in CONFLICTS_DIR */
+		bool withheld;	     /* see clear_other_files() */
 		/* For the metric, in monotonic time: since when a due erasure has waited with this
 		 * erasure_committed_end(), and since when the replica has been unable to attest. */
 		uint64_t committed_end, commit_since_ms, attest_since_ms;

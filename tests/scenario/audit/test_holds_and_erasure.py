@@ -269,11 +269,13 @@ def test_evidence_outlives_a_restart_and_the_repetition_of_an_attestation(node, 
     assert all(path.exists() for path in evidence)
 
 
-def test_node_attests_nothing_until_its_conflicts_are_deleted(node, auditor):
+@pytest.mark.parametrize("name", ["conflicts/discarded-0.entries",
+                                  f"shards/0000-1/seg/{1 << 30:016x}.0.seg"])
+def test_node_attests_nothing_until_its_conflicts_are_deleted(node, auditor, name):
     erased, sender = device_in_shard(node, 0), device_in_shard(node, 1)
     body = send_secret(node, sender, erased.account)
-    kept = node.data / "conflicts/discarded-0.entries"
-    kept.parent.mkdir()
+    kept = node.data / name
+    kept.parent.mkdir(exist_ok=True)
     kept.write_bytes(body)
     node.admin("account-erase", account=hex_id(erased))
     until(lambda: "event=attestation_withheld shard=0" in node.process.log or
