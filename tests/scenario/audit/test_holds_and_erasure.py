@@ -251,8 +251,8 @@ def test_copies_beside_the_replica_do_not_outlive_an_attestation(node, auditor):
 
 def test_evidence_outlives_a_restart_and_the_repetition_of_an_attestation(node, auditor):
     def attestations():
-        return len(json_lines(auditor.run("replay", *auditor.server(), "--format=jsonl", "--shard=0",
-                                          "--kind=attestation", status=(0, DELETED)).stdout))
+        return auditor.run("replay", *auditor.server(), "--format=jsonl", "--shard=0",
+                           "--kind=attestation", status=(0, DELETED)).stdout.count("\n")
 
     erased = device_in_shard(node, 0)
     node.admin("account-erase", account=hex_id(erased))

@@ -272,10 +272,10 @@ static const struct cli_command command_table[] = {
 	  .example = "quipuctl account holds" },
 	{ "account erase", "ACCOUNT", "Permanently delete an account's devices and inbox",
 	  RUN(ctl_account_erase), .options = "permanent lost",
-	  .description =
-		  "Requires --permanent. The account's stored messages are deleted in "
-		  "the background. A hold defers that until it is released.\n"
-		  "ACCOUNT is an account ID. A phone number is not accepted, because it can pass to another account.",
+	  .description = "Requires --permanent. The account's stored messages are deleted in "
+			 "the background. A hold defers that until it is released.\n"
+			 "ACCOUNT is an account ID. A phone number is not accepted, because it can "
+			 "pass to another account.",
 	  .example = "quipuctl account erase 1f0c6a52d93be470 --permanent" },
 	{ "token", "ACCOUNT DEVICE", "Issue an access token for a device", RUN(ctl_token),
 	  .options = "ttl",
