@@ -207,6 +207,16 @@ static uint64_t compactions(const struct run *r)
 	return n < 10000 ? n : 10000;
 }
 
+/* An erasure also waits for the trims of the segments that precede its records. */
+static uint64_t trimmed_records(const struct run *r)
+{
+	uint64_t n = 0;
+
+	for (uint32_t shard = 0; shard < r->shards; shard++)
+		n += r->history[shard].trim_logged;
+	return min_u64(n, 100000);
+}
+
 /* Counts downloaded snapshot data as progress, because the rate limit can make a download last
  * longer than STUCK_US. Only each replica's maximum counts, so that downloading the same data
  * repeatedly is detected as a hang. */
@@ -240,7 +250,7 @@ static bool quiesce(struct run *r)
 		progress = r->check.acked + r->check.refused + r->check.delivered +
 			   r->check.workload_responses + push_workload_request_count(r) +
 			   r->coverage.seen[COVER_MOVED_RECORD] + installs(r) + snapshot_chunks(r) +
-			   compactions(r) + 1;
+			   compactions(r) + trimmed_records(r) + 1;
 	} while (progress != previous && !failed(r));
 	return false;
 }
