@@ -47,7 +47,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (account_bundle_verify(&b, &trust, &f))
 		AN(f.message[0]);
 	report = json_object();
-	answer_add_proof(report, &b, &trust, &f);
+	answer_add_proof(report, &b, &trust, false, &f);
 	answer_add_events(report, &b);
 	AN(json_array_size(json_object_get(report, "timeline")) <= b.n_records);
 	text = json_dumps(report, 0);

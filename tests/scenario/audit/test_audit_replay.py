@@ -20,6 +20,7 @@ from support.api.group import CREATE, Group, publish_devices
 from support.api.traffic import send
 from support.audit.replay import (BROKEN_PIPE, FAILED, INCOMPLETE, INTERRUPTED, RESTORED,
                                   UNAVAILABLE, USAGE, Auditor, Follower, bodies)
+from support.audit.verify import next_second
 from support.host.terminal import Terminal
 from support.programs import json_lines, run_program
 from support.server import Cluster, Node
@@ -65,7 +66,9 @@ def auditor(history):
 @pytest.fixture(scope="module")
 def copies(auditor):
     """Returns the records of the cluster, and the options that select a backup and a bundle."""
-    records, bundle = auditor.replay(), auditor.export(auditor.directory / "bundle")
+    records = auditor.replay()
+    next_second()   # a cut is dated in whole seconds
+    bundle = auditor.export(auditor.directory / "bundle")
     return records, auditor.back_up(auditor.directory / "backup"), bundle
 
 
