@@ -36,7 +36,8 @@ def test_segments_move_to_the_bucket_and_survive_a_wrong_key(backup_service, tmp
             *auditor.server(), status=(VERIFIED, DELETED, NOT_ERASED))["erasures"]] == ["complete"],
               "the erasure", interval=0.5)
         node.process.wait_line("event=tier_uploaded .* base=0 .* generation=1")
-        assert len(names := backup_service.names(bucket.bucket)) >= 1 and first not in names
+        names = [name for name in backup_service.names(bucket.bucket) if "markers/" not in name]
+        assert names and first not in names
         assert [r["body"] for r in asyncio.run(read_all(node.address, recipient))] == bodies
 
 
