@@ -265,12 +265,16 @@ static void run_upload(struct disk_work *w)
 						  job->min_block_bytes, &job->err);
 	if (job->status)
 		return;
-	if (job->marker.number) { /* A mount may have gone meanwhile. */
+	/* A mount may have gone meanwhile. The marker and the object must be in the same place. */
+	if (job->marker.number) {
 		job->status = tier_check_marker(job->bucket, job->marker, &job->err);
-	} else {
-		job->marker.number = o->number;
-		job->status = tier_put_marker(job->bucket, job->marker, &job->err);
+		return;
 	}
+	job->marker.number = o->number;
+	job->status = tier_put_marker(job->bucket, job->marker, &job->err);
+	if (!job->status)
+		job->status = tier_get_block(job->bucket, o, o->n_blocks - 1, &job->content,
+					     &job->err);
 }
 
 static void on_committed(struct shard_call *c, int status, const struct fsm_result *r)
@@ -416,8 +420,12 @@ static void run_sweep(struct disk_work *w)
 	struct job *job = container_of(w, struct job, work);
 
 	job->status = tier_clear_scratch(job->disk, &job->err);
-	if (!job->status)
-		job->status = tier_check_marker(job->bucket, job->marker, &job->err);
+	if (job->status)
+		return;
+	job->status = tier_check_marker(job->bucket, job->marker, &job->err);
+	/* The marker may have been lost together with objects, which must be reported. */
+	if (job->status == ERR_CONFIG)
+		sweep_run(&job->sweep, job->bucket, &(struct err){ 0 });
 	if (!job->status)
 		job->status = sweep_run(&job->sweep, job->bucket, &job->err);
 	if (!job->status)

@@ -323,6 +323,16 @@ def test_empty_mount_point_does_not_pass_for_a_bucket_without_the_payload(node, 
     assert not in_bucket(bucket, secret)
 
 
+def test_objects_that_are_lost_together_with_the_marker_are_reported(node, bucket):
+    (alice,), (bob,) = new_accounts(node, 2)
+    await_tiered(bucket, [node], *fill(node, alice, bob, 1))
+    node.stop()
+    bucket.rename(bucket.with_name("away"))
+    bucket.mkdir()
+    node.start().process.wait_line("event=tier_object_missing")
+    until(lambda: metric(node, "tier_missing_objects"), "the metric of the alert")
+
+
 def test_leader_with_local_files_replaces_a_lost_object(bucket):
     settings = [*TIERED, f"tier.location={bucket}", "placement.automatic=no"]
     with Cluster(shards=1, settings=settings) as cluster:
