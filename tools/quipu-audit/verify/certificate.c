@@ -127,7 +127,7 @@ static bool is_completed_too_late(const struct audit_result *result, const struc
 	for (const struct erasure_part *part = s->parts; part; part = part->next)
 		if (part->shard >= cut->n_shards ||
 		    part->attested >= cut->shards[part->shard].size ||
-		    part->attested_s > complete_s)
+		    min_u64(part->attested_s, part->logged_ms / 1000) > complete_s)
 			return true;
 	return false;
 }

@@ -141,8 +141,8 @@ static void add_step(struct erasures *x, uint32_t shard, const struct record *r)
 	}
 }
 
-/* Completes the parts that all members of the set have attested, as of `offset`. */
-static void complete_parts(struct shard_progress *progress, uint64_t offset)
+/* Completes the parts that all members of the set have attested, as of the record `r`. */
+static void complete_parts(struct shard_progress *progress, const struct record *r)
 {
 	uint64_t size = UINT64_MAX, time_s = 0;
 	size_t done = 0;
@@ -157,7 +157,8 @@ static void complete_parts(struct shard_progress *progress, uint64_t offset)
 
 		part->step = PART_ATTESTED;
 		part->attested_s = time_s;
-		part->attested = offset;
+		part->attested = r->offset;
+		part->logged_ms = r->time_ms;
 		for (; part->n_nodes < progress->set.n; part->n_nodes++)
 			part->nodes[part->n_nodes] = progress->set.signer[part->n_nodes].node;
 	}
@@ -190,9 +191,9 @@ static enum finding_class add_attestation(struct erasures *x, struct reader *rea
 	}
 	if (a.note.size > progress->size[a.member]) {
 		progress->size[a.member] = a.note.size;
-		progress->time_s[a.member] = min_u64(a.time_s, r->time_ms / 1000);
+		progress->time_s[a.member] = a.time_s;
 	}
-	complete_parts(progress, r->offset);
+	complete_parts(progress, r);
 	return FINDING_NONE;
 }
 

@@ -24,8 +24,8 @@ struct erasure_part {
 	/* With PART_ATTESTED: the nodes, and the Unix time by which all of them had attested. */
 	uint16_t nodes[MSGLOG_SIGNERS_MAX];
 	unsigned n_nodes;
-	uint64_t attested_s;
-	uint64_t attested; /* the offset of the last of those attestations */
+	uint64_t attested_s;	      /* by their own clocks, which the leader cannot alter */
+	uint64_t attested, logged_ms; /* the offset and time of the last attestation's record */
 };
 
 struct erasure_status {
