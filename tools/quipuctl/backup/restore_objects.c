@@ -39,10 +39,6 @@ static int restore_object(struct shard_restore *s, const struct tier_object *o)
 
 	if (s->restore->verify_only)
 		return load_object(s, o);
-	if (!bucket)
-		return err_set(
-			s->e, ERR_CONFIG,
-			"the backup is from a cluster with tiered storage; set tier.location");
 	if (!tier_get_block(bucket, o, o->n_blocks - 1, &s->content, s->e))
 		return 0;
 	rv = load_object(s, o);
@@ -64,6 +60,10 @@ int restore_objects(const struct restore_objects *r, struct store *store, uint32
 	struct shard_restore s = { .restore = r, .shard = shard, .e = e };
 	int rv;
 
+	if (store_tier_state(store).home && !r->bucket && !r->verify_only)
+		return err_set(
+			e, ERR_CONFIG,
+			"the backup is from a cluster with tiered storage; set tier.location");
 	store_set_tier_home(store, r->restore_id);
 	rv = store_walk_objects(store, visit_object, &s, e);
 	buf_release(&s.content);
