@@ -97,7 +97,8 @@ void store_hold(struct store *s, bool on)
 struct stray_search {
 	struct store *store;
 	char dir[48];
-	bool deletes, found;
+	char path[320]; /* of the last stray file that was found */
+	bool deletes;
 	int status;
 	struct err *e;
 };
@@ -117,21 +118,21 @@ static void visit_file(void *arg, const char *name, bool is_dir)
 	struct stray_search *x = arg;
 	struct disk *disk = x->store->disk;
 	const struct segment *seg;
-	char path[320];
 	uint64_t base;
 	uint32_t gen;
+	bool is_compacting;
 
 	if (is_dir || x->status || sscanf(name, "%16" SCNx64 ".%" SCNu32, &base, &gen) != 2 ||
 	    is_listed(x->store, base, gen))
 		return;
 	seg = segment_by_base(x->store, base);
-	if (!x->deletes) {
-		x->found |= !seg || gen != seg->target_generation; /* else a running compaction's */
-	} else if (base < x->store->meta.next_offset) {
-		snprintf(path, sizeof path, "%s/%s", x->dir, name);
-		log_event(LOG_INFO, "stray_file_deleted", "path=%s", log_quote(path));
-		x->status = disk->ops->unlink(disk, path, x->e);
-		x->found = true;
+	is_compacting = seg && !seg->remote && gen == seg->target_generation;
+	if (x->deletes ? base >= x->store->meta.next_offset : is_compacting)
+		return;
+	snprintf(x->path, sizeof x->path, "%s/%s", x->dir, name);
+	if (x->deletes) {
+		log_event(LOG_INFO, "stray_file_deleted", "path=%s", log_quote(x->path));
+		x->status = disk->ops->unlink(disk, x->path, x->e);
 	}
 }
 
@@ -148,14 +149,15 @@ int store_delete_strays(struct store *s, struct err *e)
 	struct stray_search x = { .store = s, .deletes = true, .e = e };
 	int rv = search_strays(&x);
 
-	return rv || !x.found ? rv : s->disk->ops->fsync_dir(s->disk, x.dir, e);
+	return rv || !x.path[0] ? rv : s->disk->ops->fsync_dir(s->disk, x.dir, e);
 }
 
-bool store_has_strays(struct store *s)
+int store_check_strays(struct store *s, struct err *e)
 {
-	struct stray_search x = { .store = s };
+	struct stray_search x = { .store = s, .e = e };
+	int rv = search_strays(&x);
 
-	return search_strays(&x) || x.found;
+	return rv || !x.path[0] ? rv : err_set(e, ERR_EXISTS, "%s is not part of the log", x.path);
 }
 
 static bool load_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)

@@ -178,8 +178,8 @@ bool store_deletions_done(struct store *s, uint64_t end);
  * the first append. Blocks, and returns 0 or a disk error. */
 int store_delete_strays(struct store *s, struct err *e);
 
-/* Returns true if any such file remains, or the directory cannot be listed. Blocks. */
-bool store_has_strays(struct store *s);
+/* Returns 0, ERR_EXISTS with the path of such a file if any remains, or a disk error. Blocks. */
+int store_check_strays(struct store *s, struct err *e);
 
 /* Acquires or releases a counted hold that prevents file deletion, for example while a snapshot
  * is sent. */

@@ -54,10 +54,14 @@ static bool clear_other_files(struct attester *a, struct fsm *m)
 {
 	uint32_t shard = m->shard;
 	bool was_withheld = a->waits[shard].withheld;
+	struct err e = { 0 };
 
-	a->waits[shard].withheld = conflict_files_exist(a->node) || store_has_strays(m->store);
+	a->waits[shard].withheld = conflict_files_exist(a->node) ?
+					   err_set(&e, ERR_EXISTS, CONFLICTS_DIR "/ has files") :
+					   store_check_strays(m->store, &e);
 	if (a->waits[shard].withheld && !was_withheld)
-		log_event(LOG_WARN, "attestation_withheld", "shard=%u", shard);
+		log_event(LOG_WARN, "attestation_withheld", "shard=%u error=%s", shard,
+			  log_quote(e.msg));
 	return install_clear_leftovers(a->node, shard) && !a->waits[shard].withheld;
 }
 

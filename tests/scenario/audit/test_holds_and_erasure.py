@@ -283,6 +283,7 @@ def test_node_attests_nothing_until_its_conflicts_are_deleted(node, auditor, nam
     until(lambda: metric(node, "erasure_stalled_seconds") > 0 or
           erasures(auditor)[hex_id(erased)] == "complete", "the metric", interval=0.3)
     assert "attestation of node 1" in certify(auditor, erased, status=NOT_ERASED).stderr
+    assert name.removesuffix("discarded-0.entries") in node.process.log.split("_withheld")[1]
     kept.unlink()
     await_state(auditor, erased, "complete")
 
