@@ -428,7 +428,7 @@ def send_many(node):
 
 @pytest.mark.parametrize("role, options, status", [
     ("follower", ["--replicas"], UNCHECKED), ("leader", ["--replicas"], UNCHECKED),
-    ("leader", [], VERIFIED)])
+    ("leader", [], VERIFIED), ("leader", ["--quiet"], VERIFIED)])
 def test_damaged_replica_is_named_although_it_is_repaired(work_dir, role, options, status):
     with Cluster(shards=1, settings=[*SETTINGS, "retain.enabled=no"]) as cluster:
         cluster.wait_balanced()
@@ -440,13 +440,13 @@ def test_damaged_replica_is_named_although_it_is_repaired(work_dir, role, option
         payload, offset = send_many(auditor.node)
         until(lambda: on_disk(cluster.nodes[culprit], payload), "the replication")
         damage_segment(cluster.nodes[culprit], payload)
-        if options:
+        if "--replicas" in options:
             assert_names_damage(auditor.audit(*options, status=status), culprit, offset)
         else:
-            text = auditor.run("verify", *auditor.server(), status=status).stdout
+            text = auditor.run("verify", *auditor.server(), *options, status=status).stdout
             assert f"\nWarning: Shard 0 on node {culprit}, " in text and "is corrupt" in text
             assert "restore" not in text
-        assert not auditor.audit("--replicas")["findings"]
+        assert not auditor.run("verify", *auditor.server(), "--replicas", "--quiet").stdout
 
 
 def test_damage_of_the_only_replica_is_named(work_dir):

@@ -330,6 +330,15 @@ static json_t *findings_json(const struct audit_result *result)
 	return list;
 }
 
+bool result_has_findings(const struct audit_result *result)
+{
+	json_t *findings = findings_json(result);
+	bool any = json_array_size(findings);
+
+	json_decref(findings);
+	return any;
+}
+
 /* Findings that have no offset can be the same in many shards, and then share a line. */
 static bool share_line(const json_t *a, const json_t *b)
 {

@@ -92,6 +92,9 @@ bool result_add_event(struct audit_result *result, uint32_t shard, const struct 
 /* Returns the most severe verdict of any shard. */
 enum verdict result_verdict(const struct audit_result *result);
 
+/* Returns true if any shard has a finding. A warning counts, although it changes no verdict. */
+bool result_has_findings(const struct audit_result *result);
+
 /* Returns a new JSON string with a time in the form of RFC 3339. */
 json_t *result_time(uint64_t unix_s);
 

@@ -190,7 +190,7 @@ static int publish(const struct verifier *v, bool first, struct err *e)
 	if (t->json) {
 		json_dumpf(result, stdout, JSON_COMPACT);
 		putchar('\n');
-	} else if (!t->quiet || result_verdict(&v->result) != VERDICT_VERIFIED) {
+	} else if (!t->quiet || result_has_findings(&v->result)) {
 		result_print(result, first && !t->quiet);
 	}
 	fflush(stdout);
@@ -236,7 +236,7 @@ static int run_passes(struct verifier *v)
 			return certificate_print(&v->result);
 		if (verdict < VERDICT_RESTORED)
 			rv = history_save(&v->history, &e);
-		if (!rv && (news || verdict))
+		if (!rv && (news || result_has_findings(&v->result)))
 			rv = publish(v, first, &e);
 		if (rv)
 			return tool_report(verdict == VERDICT_FAILED ? AUDIT_FAILED : AUDIT_USAGE,
