@@ -267,7 +267,8 @@ static const struct cli_command commands[] = {
 		  "report states how far it is proven to be complete. A phone number selects the "
 		  "account that has it now, and requires --server.\n"
 		  "The exit status is 5 if retention has deleted records that may be from the "
-		  "period, or if --since or --until is after the end of a backup or bundle.",
+		  "period, or if --since or --until is after the time up to which the source is "
+		  "complete.",
 	  .example = "quipu-audit report +12025550142 -s https://chat.example.org -c auditor.cred "
 		     "-t trust.txt --since 2030-03-01 --until 2030-04-01 --save march.account" },
 	{ "check-report", "FILE", "Verify an account bundle and print its report",

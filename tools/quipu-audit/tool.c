@@ -311,33 +311,44 @@ uint64_t tool_complete_s(const struct tool *t, uint64_t signed_s)
 /* Without a cut, an idle shard keeps its old checkpoint, so only the gateway's claim remains. */
 static bool is_current(const struct tool *t, uint64_t complete_s)
 {
-	return t->source && t->source->live &&
+	return t->source->live &&
 	       (!t->cut.n_shards || complete_s + CLOCK_SKEW_MAX_S >= t->opened_ms / 1000);
 }
 
-bool tool_ends_early(const struct tool *t, uint64_t since_ms, uint64_t until_ms,
-		     uint64_t complete_s, char text[ERR_MSG_MAX])
+bool tool_period_exceeds(uint64_t since_ms, uint64_t until_ms, uint64_t complete_s,
+			 char text[ERR_MSG_MAX])
 {
 	uint64_t complete_ms = min_u64(complete_s, CLOCK_UNIX_MAX_MS / 1000) * 1000;
 	bool starts_later = since_ms && since_ms >= complete_ms;
 	char time[TIMESTAMP_SIZE];
 
-	if ((!starts_later && until_ms <= complete_ms) || is_current(t, complete_s))
+	if (!starts_later && until_ms <= complete_ms)
 		return false;
 	snprintf(text, ERR_MSG_MAX,
-		 "the source is complete only up to %s, which is before the %s of the period%s",
-		 timestamp_format(time, complete_ms), starts_later ? "start" : "end",
-		 t->source && t->source->live ? " (check the clock of this machine)" : "");
+		 "the source is complete only up to %s, which is before the %s of the period",
+		 timestamp_format(time, complete_ms), starts_later ? "start" : "end");
+	return true;
+}
+
+bool tool_ends_early(const struct tool *t, uint64_t complete_s, char text[ERR_MSG_MAX])
+{
+	const struct filter *filter = &t->replay.filter;
+
+	if (is_current(t, complete_s) ||
+	    !tool_period_exceeds(filter->since_ms, filter->until_ms, complete_s, text))
+		return false;
+	if (t->source->live)
+		snprintf(text + strlen(text), ERR_MSG_MAX - strlen(text),
+			 " (check the clock of this machine)");
 	return true;
 }
 
 int tool_report_end(const struct tool *t, uint64_t signed_s)
 {
-	const struct filter *filter = &t->replay.filter;
 	uint64_t complete_s = min_u64(tool_complete_s(t, signed_s), CLOCK_UNIX_MAX_MS / 1000);
 	char text[ERR_MSG_MAX];
 
-	if (tool_ends_early(t, filter->since_ms, filter->until_ms, complete_s, text))
+	if (tool_ends_early(t, complete_s, text))
 		return tool_report(AUDIT_INCOMPLETE, "%s; use a later source", text);
 	if (!t->source->live && !t->quiet)
 		tool_report(0, "the source is complete only up to %s",

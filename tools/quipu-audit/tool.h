@@ -121,9 +121,12 @@ bool tool_misses_records(const struct tool *t, struct gap gap, uint64_t unread,
 uint64_t tool_complete_s(const struct tool *t, uint64_t signed_s);
 
 /* Returns true if a period reaches beyond complete_s, and if so, states that in `text`. A bound of
- * 0 is open. A period may reach into the future of a cluster whose signed cut is current. */
-bool tool_ends_early(const struct tool *t, uint64_t since_ms, uint64_t until_ms,
-		     uint64_t complete_s, char text[ERR_MSG_MAX]);
+ * 0 is open. */
+bool tool_period_exceeds(uint64_t since_ms, uint64_t until_ms, uint64_t complete_s,
+			 char text[ERR_MSG_MAX]);
+/* The same for --since and --until, which may be in the future of a cluster whose signed cut is
+ * current. */
+bool tool_ends_early(const struct tool *t, uint64_t complete_s, char text[ERR_MSG_MAX]);
 
 /* Prints where a source ends, if that is too early for --since or --until, or if it is a backup or
  * bundle. signed_s is as for tool_complete_s(). Returns AUDIT_INCOMPLETE or AUDIT_OK. */

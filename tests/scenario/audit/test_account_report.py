@@ -130,7 +130,9 @@ def test_report_lists_each_message_of_the_period_once(story):
 
 
 def test_inbox_that_ends_before_the_period_proves_nothing_about_it(story):
-    result = report(story, story.alice, "--since", next_instant())
+    since = next_instant()
+    next_second()
+    result = report(story, story.alice, "--since", since)
     assert result["timeline"] == [] and not any("received" in p for p in result["proven"])
     assert "received messages is complete" in result["not_proven"][0]
 
@@ -200,6 +202,14 @@ def test_bundle_gives_the_same_report_and_reveals_nothing_unrelated(story):
     assert sum(r.kind == OPERATOR and b"failure" in r.payload for r in records) == 1
     # Beyond the period's messages: the account's own copy, and one on each side of the period.
     assert [r.payload for r in records if r.kind == MESSAGE and r.cls == 1] == [None] * 7
+
+
+@pytest.mark.parametrize("bound", ["--since", "--until"])
+def test_period_in_the_future_has_the_same_verdict_live_and_saved(story, tmp_path, bound):
+    saved = tmp_path / "saved"
+    live = report(story, story.alice, bound, "2200-01-01", "--save", saved, status=DELETED)
+    assert live["verdict"] == "outdated"
+    assert json.loads(story.run("check-report", saved, "--json", status=DELETED).stdout) == live
 
 
 def test_changed_record_is_refused(story):

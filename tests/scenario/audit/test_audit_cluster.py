@@ -324,11 +324,12 @@ def test_period_beyond_the_end_of_a_source_has_status_5(work_dir):
         for command in report, ["replay"], ["verify"], export:
             has_until = command in (report, ["replay"])
             for option, value in [("--since", later)] + [("--until", future)] * has_until:
-                auditor.run(*command, *auditor.server(), option, value)
                 runs = [auditor.run(*command, *source, option, value, status=DELETED)
                         for source in files]
                 if command == report:
                     runs.append(auditor.run("check-report", saved, status=DELETED))
+                else:
+                    auditor.run(*command, *auditor.server(), option, value)
                 bound = "start" if option == "--since" else "end"
                 assert all(f"before the {bound} of the period" in r.stdout + r.stderr for r in runs)
             for source in files:

@@ -214,14 +214,15 @@ static json_t *new_report(const struct tool *t, const struct account_bundle *b, 
 			 t->report.save || !t->source ? digest_json(digest) : NULL);
 }
 
-static void add_verdict(json_t *report, const struct tool *t, const struct account_bundle *b)
+/* Depends on the bundle alone, so that check-report repeats the verdict of report. */
+static void add_verdict(json_t *report, const struct account_bundle *b)
 {
 	const char *verdict = "verified", *headline = "The listed records are verified";
 	json_t *missing = json_object_get(report, "missing");
 	char text[ERR_MSG_MAX];
 
-	if (tool_ends_early(t, b->question.since_ms, b->question.until_ms, bundle_complete_s(b),
-			    text)) {
+	if (tool_period_exceeds(b->question.since_ms, b->question.until_ms, bundle_complete_s(b),
+				text)) {
 		json_array_insert_new(missing, 0, json_sprintf("T%s.", text + 1));
 		verdict = "outdated";
 		headline = "The source ends too early";
@@ -273,7 +274,7 @@ static int report_bundle(struct tool *t, struct bytes bytes)
 		status = tool_report_finding(&f);
 	} else {
 		answer_add_events(report, &b);
-		add_verdict(report, t, &b);
+		add_verdict(report, &b);
 		add_summary(report, &b);
 		status = save_file(t->report.save, bytes) ?: print_report(t, report);
 	}

@@ -128,8 +128,7 @@ static void check_source_end(struct verifier *v)
 	char text[ERR_MSG_MAX];
 
 	if (result_verdict(&v->result) <= VERDICT_OVERDUE &&
-	    tool_ends_early(t, t->replay.filter.since_ms, 0,
-			    tool_complete_s(t, result_signed_s(&v->result)), text))
+	    tool_ends_early(t, tool_complete_s(t, result_signed_s(&v->result)), text))
 		outcome_report(result_add_outcome(&v->result.shards[t->first_shard]),
 			       VERDICT_OUTDATED, "period", FINDING_NO_OFFSET, "%s", text);
 }
