@@ -1,5 +1,6 @@
 """Tests `quipu-audit report` and its account bundles (decision 111)."""
 
+import contextlib
 import datetime
 import json
 import os
@@ -16,7 +17,9 @@ from support.api.phones import Phone, code_reader
 from support.api.traffic import send
 from support.audit import history
 from support.audit.account_bundle import AccountBundle
-from support.audit.msglog import HAS_SOURCE, MESSAGE, OPERATOR, TRIM
+from support.audit.audit_api import Witness
+from support.audit.forgery import read_bundle, sign_cut, write_bundle
+from support.audit.msglog import HAS_SOURCE, MESSAGE, OPERATOR, TRIM, load_key
 from support.audit.verify import (DELETED, FAILED, SETTINGS, UNCHECKED, USAGE, VERIFIED, Auditor,
                                   next_second)
 from support.presets import FAST_RETENTION, running
@@ -276,6 +279,37 @@ def test_golden_bundle_gives_its_report(story):
     output = run_program("quipu-audit", "check-report", GOLDEN / "account.bundle", "--trust",
                          GOLDEN / "account.trust").stdout
     assert output == (GOLDEN / "account.txt").read_text()
+
+
+def test_report_ends_where_verify_does_while_a_witness_lags(work_dir):
+    with contextlib.closing(Witness("a.example")) as witness, running(work_dir / "data", [
+            *SETTINGS, "shards.count=1", "retain.enabled=no", "witness.quorum=1",
+            f"witness.servers={witness.setting}", "witness.interval=20ms"]) as node:
+        auditor, path, saved = Auditor(node, work_dir), work_dir / "log", work_dir / "saved"
+        (alice,), (bob,) = new_accounts(node, 2)
+        witness.register(node)
+        began = next_second()
+        new_accounts(node, 1)       # The latest witnessed record does not concern Alice.
+        auditor.run("export", *auditor.server(), path)
+        witnessed, _ = read_bundle(path)
+
+        witness.fault = 503
+        send(node, bob, [(alice.account, b"not witnessed")])
+        ended = next_second()
+        lenient, trust = work_dir / "lenient", auditor.trust.read_text()
+        lenient.write_text(trust.replace("witness-quorum 1", "witness-quorum 0"))
+        auditor.run("export", *auditor.server(), "--trust", lenient, path)
+        # The log key signs a current cut that lacks the message.
+        write_bundle(path, read_bundle(path)[0],
+                     sign_cut(witnessed, int(time.time()), load_key(node.data / "log.key")))
+
+    source = ["--bundle", path]
+    result = report(auditor, alice, "--until", ended, "--save", saved, source=source,
+                    status=DELETED)
+    assert (result["verdict"], result["received"]) == ("outdated", 0)
+    assert result["as_of"] == auditor.verify(*source)["complete_until"]
+    auditor.run("check-report", saved, status=DELETED)
+    report(auditor, alice, "--until", began, source=source)
 
 
 # ---- Retention, moves and restores

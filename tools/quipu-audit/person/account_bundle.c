@@ -187,6 +187,7 @@ static enum finding_class verify_checkpoint(struct account_bundle *b, struct sou
 	*f = r.finding;
 	b->shards[shard].checkpoint = r.checkpoint;
 	b->shards[shard].end = r.end;
+	b->shards[shard].complete_s = reader_complete_s(&r);
 	b->shards[shard].deleted = (struct gap){ .end = b->shards[shard].start,
 						 .newest_ms = UINT64_MAX };
 	reader_release(&r);

@@ -36,7 +36,8 @@ struct account_shard {
 
 	/* Set by account_bundle_verify(). */
 	struct msglog_checkpoint checkpoint;
-	uint64_t end; /* As in struct reader. */
+	uint64_t end;	     /* As in struct reader. */
+	uint64_t complete_s; /* From reader_complete_s(). */
 	struct gap deleted;
 };
 

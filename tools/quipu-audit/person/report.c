@@ -188,7 +188,7 @@ static uint64_t bundle_complete_s(const struct account_bundle *b)
 	uint64_t time_s = min_u64(b->cut.time_s, UINT64_MAX / 1000);
 
 	for (uint32_t i = 0; i < b->n_shards; i++)
-		time_s = min_u64(time_s, b->shards[i].checkpoint.time_s);
+		time_s = min_u64(time_s, b->shards[i].complete_s);
 	return time_s;
 }
 

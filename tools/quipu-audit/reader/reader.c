@@ -136,7 +136,7 @@ struct update {
 	struct audit_head head;
 	struct msglog_signers signers;
 	struct msglog_checkpoint checkpoint;
-	uint64_t end;
+	uint64_t end, witnessed_s;
 	bool fetch_failed, new_epoch, rewound;
 };
 
@@ -248,6 +248,18 @@ static enum finding_class verify_history(struct reader *r, struct update *u)
 	return u->rewound ? FINDING_NONE : class;
 }
 
+/* Returns the replicas' timestamp of the witnessed checkpoint, or 0 unless the current signer set
+ * has cosigned it. Retired keys must not date a checkpoint. */
+static uint64_t witnessed_time_s(const struct reader *r, const struct update *u)
+{
+	const struct cursor *text = &u->head.witnessed;
+	struct msglog_checkpoint c;
+
+	if (msglog_checkpoint_verify(&c, text->p, cursor_left(text), r->trust, &u->signers, NULL))
+		return 0;
+	return c.time_s;
+}
+
 /* Limits u->end to the records that enough witnesses have cosigned. */
 static enum finding_class verify_witnesses(struct reader *r, struct update *u)
 {
@@ -265,6 +277,7 @@ static enum finding_class verify_witnesses(struct reader *r, struct update *u)
 			n += !note_verify(&note, &r->trust->witnesses[i], NULL);
 	if (n >= r->trust->witness_quorum) {
 		u->end = note.size;
+		u->witnessed_s = witnessed_time_s(r, u);
 		u->checkpoint.witnesses = n;
 		return verify_prefix(r, &u->checkpoint, note.size, note.root, "witnessed");
 	}
@@ -285,6 +298,7 @@ static void accept_update(struct reader *r, struct update *u)
 	r->signers = u->signers;
 	r->checkpoint = u->checkpoint;
 	r->end = u->end;
+	r->witnessed_s = u->witnessed_s;
 	r->new_epoch |= u->new_epoch;
 	r->rewound |= u->rewound;
 	r->permanent_rest =
@@ -439,9 +453,10 @@ enum finding_class reader_check_cut(struct reader *r, const struct audit_cut *cu
 
 uint64_t reader_complete_s(const struct reader *r)
 {
-	/* The replicas' timestamps also count records that no witness has cosigned. */
-	return r->end == r->checkpoint.size ? r->checkpoint.time_s :
-					      min_u64(r->checkpoint.time_s, r->newest_ms / 1000);
+	if (r->end == r->checkpoint.size)
+		return r->checkpoint.time_s;
+	/* The time of the checkpoint also counts records that no witness has cosigned. */
+	return min_u64(r->checkpoint.time_s, max_u64(r->witnessed_s, r->newest_ms / 1000));
 }
 
 /* Replaces r->finding if a restore explains it. */

@@ -102,7 +102,8 @@ struct reader {
 	struct bytes permanent_page; /* Set with READER_PERMANENT: the record with its proof. */
 
 	/* Private. */
-	uint64_t newest_ms; /* The time of the last READER_RECORD. */
+	uint64_t newest_ms;   /* The time of the last READER_RECORD. */
+	uint64_t witnessed_s; /* The replicas' timestamp of the witnessed checkpoint, or 0. */
 	struct buf page, leaves;
 	struct audit_page records;
 	uint32_t n_verified;
@@ -139,8 +140,8 @@ enum finding_class reader_extend_trust(struct reader *r, struct msglog_trust *tr
 enum finding_class reader_check_cut(struct reader *r, const struct audit_cut *cut);
 
 /* Returns the Unix time in seconds before which the verifiable records lack none of the shard's.
- * While witnesses lag behind the checkpoint, that depends on the last record that was read, and is
- * 0 without one. */
+ * While witnesses lag behind the checkpoint, that is the time of the witnessed checkpoint or of the
+ * last record that was read, and 0 if neither is known. */
 uint64_t reader_complete_s(const struct reader *r);
 
 /* Obtains and verifies an earlier signer set, or the current one. Requires a successful
