@@ -503,6 +503,23 @@ def test_backup_is_complete_without_the_bucket(node, bucket, work_dir):
     await_tiered(bucket, [node], *fill(node, bob, alice, 1))
 
 
+def test_trial_restore_into_the_same_bucket_leaves_the_original_objects(node, bucket, work_dir):
+    (alice,), (bob,) = new_accounts(node, 2)
+    bodies = fill(node, alice, bob)
+    await_tiered(bucket, [node], *bodies)
+    backup = Auditor(node, work_dir).back_up("backup")
+    original = {path: path.read_bytes() for path in objects(bucket)}
+    (work_dir / "trial.conf").write_text(f"[tier]\nlocation = {bucket}\n")
+    run_program("quipuctl", "--from", backup, "--data", work_dir / "trial", "restore",
+                "--config", work_dir / "trial.conf")
+    copy, = (p for p in objects(bucket) if p not in original and bodies[0] in p.read_bytes())
+    with running(work_dir / "trial", [*TIERED, f"tier.location={bucket}"]) as trial:
+        trial.admin("retention-minimum", seconds=0)
+        trial.admin("retention-ttl", seconds=1)
+        until(lambda: not copy.exists(), "the deletion")
+    assert all(path.read_bytes() == content for path, content in original.items())
+
+
 def test_restore_repeats_the_uploads_and_erasures_of_a_continuous_backup(node, bucket, work_dir):
     auditor = Auditor(node, work_dir)
     (alice,), (bob,), (erased,) = new_accounts(node, 3)
