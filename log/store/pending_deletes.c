@@ -127,7 +127,7 @@ static void visit_file(void *arg, const char *name, bool is_dir)
 		return;
 	seg = segment_by_base(x->store, base);
 	is_compacting = seg && !seg->remote && gen == seg->target_generation;
-	if (x->deletes ? base >= x->store->meta.next_offset : is_compacting)
+	if (x->deletes ? !seg && base >= x->store->trim : is_compacting)
 		return;
 	snprintf(x->path, sizeof x->path, "%s/%s", x->dir, name);
 	if (x->deletes) {

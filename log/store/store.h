@@ -173,9 +173,9 @@ uint32_t store_failed_deletes(const struct store *s);
 bool store_deletions_done(struct store *s, uint64_t end);
 
 /* Deletes the segment files that the state does not list, such as the output of a compaction that a
- * crash has interrupted. No erasure would reach their payloads. Files beyond the end of the log
- * stay: the journal normally rewrites them, and otherwise they may be the only copy. Call it before
- * the first append. Blocks, and returns 0 or a disk error. */
+ * crash has interrupted. No erasure would reach their payloads. A file stays if it starts at an
+ * untrimmed offset at which no segment starts: the journal normally rewrites it, and otherwise it
+ * may be the only copy. Call it before the first append. Blocks, and returns 0 or a disk error. */
 int store_delete_strays(struct store *s, struct err *e);
 
 /* Returns 0, ERR_EXISTS with the path of such a file if any remains, or a disk error. Blocks. */

@@ -288,6 +288,17 @@ def test_node_attests_nothing_until_its_conflicts_are_deleted(node, auditor, nam
     await_state(auditor, erased, "complete")
 
 
+def test_segment_of_a_reverted_log_stays_after_the_log_has_grown_past_it(work_dir):
+    with running(work_dir / "data", [*SETTINGS, "shards.count=1"]) as node:
+        (alice,), (bob,) = new_accounts(node, 2)
+        ack, _ = send(node, alice, [(bob.account, b"first"), (bob.account, b"second")])
+        node.stop()
+        evidence = node.data / f"shards/0000-1/seg/{ack['offset']:016x}.0.seg"
+        evidence.write_text("evidence")
+        node.start()
+        assert evidence.exists()
+
+
 def test_neither_an_idle_cluster_nor_an_old_shard_hides_an_overdue_erasure(work_dir):
     deadline = ["--erasure-deadline", "4s"]
     with running(work_dir / "data", [*SETTINGS, "shards.count=2", "retain.period=24h"]) as node:
