@@ -61,6 +61,7 @@ struct sender_shard {
 	uint64_t retry_ms;		    /* earliest time of the next export */
 	struct node_set lagging;	    /* followers that wait for an offer */
 	struct err failure; /* of the last export; backups receive it until retry_ms */
+	uint64_t chunks_sent;
 };
 
 struct snapshot_sender {
@@ -483,6 +484,7 @@ static void send_chunk(struct node *n, const struct chunk_request *req)
 		return;
 	}
 	state_of(n)->tokens -= req->len < state_of(n)->tokens ? req->len : state_of(n)->tokens;
+	state_of(n)->shards[req->shard].chunks_sent++;
 	metric_add(M_SNAP_SERVED, req->len);
 	node_message_send(n, req->peer);
 }
@@ -599,6 +601,11 @@ static void on_chunk_request(void *arg, uint64_t peer, struct cursor *c)
 bool snapshot_sender_is_serving(const struct node *n, uint64_t peer, uint64_t now_ms)
 {
 	return peer < NODE_ID_LIMIT && now_ms < state_of(n)->receiving_until_ms[peer];
+}
+
+uint64_t snapshot_sender_chunks(const struct node *n, uint32_t shard)
+{
+	return state_of(n)->shards[shard].chunks_sent;
 }
 
 bool snapshot_sender_has_export(const struct shard *s)

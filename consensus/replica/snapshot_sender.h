@@ -27,6 +27,9 @@ bool snapshot_sender_has_export(const struct shard *s);
 /* Returns true if `peer` was offered a snapshot, or requested a chunk, in the last few seconds. */
 bool snapshot_sender_is_serving(const struct node *n, uint64_t peer, uint64_t now_ms);
 
+/* Returns how many chunks of the shard's snapshots the node has sent since it was opened. */
+uint64_t snapshot_sender_chunks(const struct node *n, uint32_t shard);
+
 /* Returns true if chunk requests are queued. */
 bool snapshot_sender_has_requests(const struct node *n);
 

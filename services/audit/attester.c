@@ -6,6 +6,7 @@
 #include "consensus/fsm/erasure.h"
 #include "consensus/replica/conflict.h"
 #include "consensus/replica/install.h"
+#include "consensus/replica/snapshot_sender.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
 #include "consensus/tier/tier.h"
@@ -21,6 +22,25 @@ static void on_attested(void *arg, const struct audit_attest_response *res)
 {
 	(void)res;
 	((struct attester *)arg)->proposing = false;
+}
+
+static void on_retired(void *arg, const struct audit_retire_signers_response *res)
+{
+	struct attester *a = arg;
+
+	a->waits[a->retiring_shard].has_retired_set = !res->status;
+	a->proposing = false;
+}
+
+/* A replica outside the set, such as a standby, may have received the payloads too. */
+static bool has_all_replicas(struct attester *a, uint32_t shard, const struct msglog_signers *set)
+{
+	struct node_set voters = node_shard_voters(a->node, shard);
+
+	for (unsigned i = 0; i < set->n; i++)
+		if (!node_set_has(&voters, set->signer[i].node))
+			return false;
+	return raft_group_conf(node_shard(a->node, shard)->group)->n == set->n;
 }
 
 static bool is_member(const struct msglog_signers *set, uint64_t node, const struct sign_key *key)
@@ -43,6 +63,10 @@ static void destroy_payloads(struct attester *a, struct fsm *m, uint64_t end)
 	/* A deletion follows a checkpoint, so the payloads' entries are no longer queued. */
 	if (!wait->purge_mark && wait->destroyed_end < end &&
 	    tier_deletions_done(a->node, m->shard, end)) {
+		uint64_t chunks_sent = snapshot_sender_chunks(a->node, m->shard);
+
+		wait->has_retired_set &= chunks_sent == wait->chunks_sent;
+		wait->chunks_sent = chunks_sent;
 		wait->purging_end = end;
 		wait->purge_mark = node_request_journal_purge(a->node);
 	}
@@ -65,6 +89,20 @@ static bool clear_other_files(struct attester *a, struct fsm *m)
 	return install_clear_leftovers(a->node, shard) && !a->waits[shard].withheld;
 }
 
+/* Returns true if the replica may attest an incomplete erasure whose payloads it has destroyed. */
+static bool prepare_attestation(struct attester *a, struct fsm *m, const struct msglog_signers *set)
+{
+	if (!clear_other_files(a, m) || !has_all_replicas(a, m->shard, set))
+		return false;
+	if (set->n == 1 || a->waits[m->shard].has_retired_set)
+		return true;
+	a->proposing = true;
+	a->retiring_shard = m->shard;
+	service_start(node_client(a->node), m->shard, audit_retire_signers(NULL, on_retired), a,
+		      &a->call);
+	return false;
+}
+
 /* Returns false if the replica has payloads to destroy first. */
 static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_key *key)
 {
@@ -78,10 +116,10 @@ static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_k
 		return true;
 	destroy_payloads(a, m, end);
 	size = a->waits[m->shard].destroyed_end;
-	if (!size || audit_is_attested(m, node, size, set.version))
+	if (!size || audit_is_attested(m, node, size, set.version) || audit_signers_are_retired(m))
 		return false;
-	/* A repetition for another signer set leaves the files that were set aside since. */
-	if (!audit_is_attested(m, node, size, 0) && !clear_other_files(a, m))
+	/* The repetition of a complete erasure leaves the files that were set aside since. */
+	if (size > audit_erased_end(m) && !prepare_attestation(a, m, &set))
 		return false;
 	msglog_attestation_put(&note, &set, size, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);

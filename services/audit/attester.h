@@ -4,8 +4,12 @@
  * its journal, and deletes its other files of the shard. It then signs an attestation
  * (base/proto/msglog.h) and appends it to the shard's log. One attestation covers all earlier
  * erasures. The node repeats it for each new signer set, so that one set is complete even if
- * replicas move meanwhile. After a restart, it purges the journal again. Call the functions from
- * the node's event loop. */
+ * replicas move meanwhile. After a restart, it purges the journal again.
+ *
+ * A snapshot can return the payloads to a replica that has attested. Its sender therefore retires
+ * the signer set between destroying them and attesting, so that only later attestations count.
+ *
+ * Call the functions from the node's event loop. */
 #ifndef QUIPU_SERVICES_AUDIT_ATTESTER_H
 #define QUIPU_SERVICES_AUDIT_ATTESTER_H
 
@@ -20,7 +24,7 @@ struct attester {
 	struct node *node;
 
 	/* Private. */
-	uint32_t next_shard;
+	uint32_t next_shard, retiring_shard;
 	struct service_call call;
 	bool proposing;
 	struct erasure_wait {
@@ -29,6 +33,10 @@ struct attester {
 		uint64_t destroyed_end, purging_end;
 		uint64_t purge_mark; /* 0 unless the replica waits for a purge */
 		bool withheld;	     /* see clear_other_files() */
+		/* snapshot_sender_chunks() at the start of the latest purge, and whether this
+		 * replica has retired a signer set since that value changed or since it opened. */
+		uint64_t chunks_sent;
+		bool has_retired_set;
 		/* For the metric, in monotonic time: since when a due erasure has waited with this
 		 * erasure_committed_end(), and since when the replica has been unable to attest. */
 		uint64_t committed_end, commit_since_ms, attest_since_ms;

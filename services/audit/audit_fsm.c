@@ -97,6 +97,21 @@ bool audit_is_attested(struct fsm *m, uint32_t node, uint64_t size, uint64_t sig
 	return cursor_u64(&row) >= size && cursor_u64(&row) >= signers_version;
 }
 
+uint64_t audit_erased_end(struct fsm *m)
+{
+	struct cursor row = get_row(m, "erased", 6);
+
+	return cursor_u64(&row);
+}
+
+bool audit_signers_are_retired(struct fsm *m)
+{
+	uint64_t version = audit_get_state(m).signers_version;
+	struct cursor row = get_row(m, "retired", 7);
+
+	return version && cursor_u64(&row) == version;
+}
+
 static uint64_t log_size(struct fsm *m)
 {
 	return store_meta(m->store)->next_offset;
@@ -213,6 +228,22 @@ OP_HANDLER(audit_store_witnessed)
 	return ST_OK;
 }
 
+static void advance_erased_end(struct fsm *m, const struct msglog_signers *set)
+{
+	uint8_t key[ATTESTED_KEY_LEN];
+	uint64_t end = UINT64_MAX;
+
+	for (unsigned i = 0; i < set->n; i++) {
+		struct cursor row = get_row(m, attested_key(key, set->signer[i].node), sizeof key);
+
+		end = min_u64(end, cursor_u64(&row));
+		if (cursor_u64(&row) != set->version)
+			return;
+	}
+	if (end > audit_erased_end(m))
+		put_u64(row_put(m->store, T_CHECKPOINT, "erased", 6, 8), end);
+}
+
 OP_HANDLER(audit_attest)
 {
 	uint8_t key[ATTESTED_KEY_LEN], *row;
@@ -224,7 +255,8 @@ OP_HANDLER(audit_attest)
 	if (msglog_attestation_parse(&a, req->attestation.data, req->attestation.len, NULL) ||
 	    a.note.size > log_size(m))
 		return ST_BAD_REQUEST;
-	if (!audit_get_signers(m, &set) || msglog_attestation_verify(&a, &set, NULL))
+	if (!audit_get_signers(m, &set) || audit_signers_are_retired(m) ||
+	    msglog_attestation_verify(&a, &set, NULL))
 		return ST_CHANGED;
 	node = set.signer[a.member].node;
 	if (audit_is_attested(m, node, a.note.size, set.version))
@@ -232,9 +264,19 @@ OP_HANDLER(audit_attest)
 	row = row_put(m->store, T_CHECKPOINT, attested_key(key, node), sizeof key, 16);
 	put_u64(row, a.note.size);
 	put_u64(row + 8, set.version);
+	advance_erased_end(m, &set);
 	record = fsm_add_record(m, RECORD_ATTESTATION, ctx->nonce);
 	record->payload = req->attestation.data;
 	record->payload_len = (uint32_t)req->attestation.len;
+	return ST_OK;
+}
+
+OP_HANDLER(audit_retire_signers)
+{
+	uint64_t version = audit_get_state(m).signers_version;
+
+	put_u64(row_put(m->store, T_CHECKPOINT, "retired", 7, 8), version);
+	m->events |= EVENT_RENEWAL_DUE;
 	return ST_OK;
 }
 

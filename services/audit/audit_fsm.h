@@ -1,11 +1,13 @@
 /* The replicated state of the audit service, for code that runs beside a local replica.
  *
- * Rows of T_CHECKPOINT, whose values are notes (base/proto/msglog.h) except for the first:
+ * Rows of T_CHECKPOINT, whose values are notes (base/proto/msglog.h) unless a type is given:
  *
  *   "head"                    struct audit_state: signers_version, size, witnessed_size (u64 each),
  *                             renewing (u8)
  *   "checkpoint"              the latest checkpoint
  *   "witnessed"               the latest checkpoint of this epoch that witnesses have cosigned
+ *   "retired"                 the version of the latest retired signer set (u64)
+ *   "erased"                  see audit_erased_end() (u64)
  *   's', version (be u64)     a signer set */
 #ifndef QUIPU_SERVICES_AUDIT_AUDIT_FSM_H
 #define QUIPU_SERVICES_AUDIT_AUDIT_FSM_H
@@ -37,5 +39,11 @@ bool audit_limit_time(struct fsm *m, uint64_t size, uint64_t *time_ms);
 
 /* Returns true if the log has such an attestation of the node, or a later one. */
 bool audit_is_attested(struct fsm *m, uint32_t node, uint64_t size, uint64_t signers_version);
+
+/* Returns the greatest size that all members of one signer set have attested, or 0. */
+uint64_t audit_erased_end(struct fsm *m);
+
+/* Returns true from audit_retire_signers until the next signer set is stored. */
+bool audit_signers_are_retired(struct fsm *m);
 
 #endif

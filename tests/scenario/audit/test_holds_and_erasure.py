@@ -208,6 +208,42 @@ def test_erasure_is_certified_only_after_every_replica_has_attested(work_dir):
         assert all(f"node {i} has attested" in replay for i in cluster.nodes)
 
 
+def test_attestation_does_not_count_after_a_repair_has_returned_the_payloads(work_dir):
+    cluster = Cluster(shards=1, settings=[*SETTINGS, *FAST_RETENTION, "store.segment_size=1MiB"])
+    slow, node, repaired = (cluster.nodes[i] for i in (1, 2, 3))
+    slow.set("retain.rate=1MiB")    # A repair asks the node with the lowest ID first.
+    with cluster:
+        cluster.stop_balancer()
+        cluster.transfer(0, 2)
+        node.admin("retention-minimum", seconds=86400)      # A trim would not be slow.
+        auditor = Auditor(node, work_dir)
+        (erased,), (sender,) = new_accounts(node, 2)
+        send(node, sender, [(erased.account, os.urandom(50000)) for _ in range(300)])
+        body = send_secret(node, sender, erased.account)
+        node.admin("account-erase", account=hex_id(erased))
+
+        def lacks_only(node_id):
+            result = certify(auditor, erased, status=(VERIFIED, NOT_ERASED))
+            return not result.returncode or f"attestation of node {node_id} (" in result.stderr
+
+        until(lambda: lacks_only(1), "two attestations", interval=0.3)
+        repaired.stop()
+        repaired.set("retain.rate=1MiB")
+        repaired.start().admin("repair", shard=0)
+        repaired.process.wait_line("event=shard_repaired .* peer=1 ")
+        repaired.stop()
+        assert on_disk(repaired, body)
+        until(lambda: lacks_only(3), "the attestation of the sender", 3 * WAIT_S, 0.3)
+        assert erasures(auditor) == {hex_id(erased): "in-progress"}
+
+        quarantined = repaired.data / "quarantine/000002-0000-2-state.mdb"  # by a second repair
+        quarantined.write_bytes(body)
+        repaired.set("retain.rate=64MiB")
+        repaired.start()
+        await_state(auditor, erased, "complete")
+        assert [path for n in cluster.nodes.values() for path in files_containing(n, body)] == []
+
+
 def test_no_file_of_any_node_has_a_payload_once_the_erasure_is_certified(work_dir):
     with Cluster(shards=2, settings=[*SETTINGS, *FAST_RETENTION, "shards.count=2"]) as cluster:
         node, restarted = cluster.nodes[1], cluster.nodes[3]

@@ -11,7 +11,7 @@
 static const char *const not_attested[] = {
 	"Backups that were made earlier.",
 	"Copies that the provider of a bucket keeps or replicates, if the log is stored there.",
-	"Content that a node has received again after it signed, in a repair or a transfer.",
+	"Content that has returned since from a former replica, or from an older copy of a disk.",
 	"The disks of nodes that had stopped being replicas, and disk blocks that were freed.",
 	"Copies from a cancelled slot move, on replicas that this audit has not read.",
 	"Attachments and the account's profile, which the cluster deletes outside the signed log.",
