@@ -433,9 +433,22 @@ static int fetch_previous_set(struct chain_walk *w, struct msglog_signers *set, 
 	return fetch_set_with_hash(w, previous, set, e);
 }
 
+/* The leader repeats a set to invalidate attestations, even while a member is down. A repetition
+ * gives no key more authority, so it does not need the quorum of the trust file. */
+static bool is_repetition(const struct msglog_signers *set, const struct msglog_signers *next)
+{
+	if (next->id.epoch != set->id.epoch || next->n_pins || next->n != set->n)
+		return false;
+	for (unsigned i = 0; i < set->n; i++)
+		if (next->signer[i].node != set->signer[i].node ||
+		    memcmp(next->signer[i].key, set->signer[i].key, SIGN_PUBLIC_LEN))
+			return false;
+	return true;
+}
+
 static int follow_endorsement(struct chain_walk *w, struct msglog_signers *set, struct err *e)
 {
-	unsigned count, needed = at_least_quorum(w->trust, msglog_endorsements_needed(set));
+	unsigned count, needed = msglog_endorsements_needed(set);
 	struct msglog_signers next;
 	int rv = fetch_set(w, set->version + 1, &next, e);
 
@@ -446,6 +459,8 @@ static int follow_endorsement(struct chain_walk *w, struct msglog_signers *set, 
 		return err_set(e, ERR_SIGNATURE,
 			       "signer set %" PRIu64 " does not continue the trusted one",
 			       next.version);
+	if (!is_repetition(set, &next))
+		needed = at_least_quorum(w->trust, needed);
 	count = msglog_count_cosignatures(&w->note, set, NULL);
 	if (count < needed)
 		return err_set(e, ERR_SIGNATURE,

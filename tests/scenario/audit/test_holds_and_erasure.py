@@ -207,6 +207,13 @@ def test_erasure_is_certified_only_after_every_replica_has_attested(work_dir):
                              status=(VERIFIED, DELETED)).stdout
         assert all(f"node {i} has attested" in replay for i in cluster.nodes)
 
+        # The signer set was replaced while a node was down, which must not break the chain.
+        strict = auditor.trust.read_text().replace("\nquorum 2\n", "\nquorum 3\n")
+        assert "\nquorum 3\n" in strict
+        auditor.trust.write_text(strict)
+        until(lambda: not certify(auditor, erased, status=(VERIFIED, FAILED)).returncode,
+              "a checkpoint that all nodes have cosigned", interval=0.3)
+
 
 def test_attestation_does_not_count_after_a_repair_has_returned_the_payloads(work_dir):
     cluster = Cluster(shards=1, settings=[*SETTINGS, *FAST_RETENTION, "store.segment_size=1MiB"])

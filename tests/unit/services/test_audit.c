@@ -302,6 +302,21 @@ static void a_minority_cannot_change_the_signers(void **state)
 		buf_release(&chain[i]);
 }
 
+static void the_quorum_does_not_apply_to_an_unchanged_set(void **state)
+{
+	struct msglog_signers first = make_set(&(struct msglog_signers){ 0 }, "123", "");
+	struct msglog_signers second = make_set(&first, "123", "12");
+
+	(void)state;
+	assert_int_equal(walk(&first, 2, 3), 0);
+	make_set(&second, "124", "12");
+	assert_int_equal(walk(&first, 3, 3), ERR_SIGNATURE);
+	make_set(&second, "123", "1");
+	assert_int_equal(walk(&first, 3, 1), ERR_SIGNATURE);
+	for (unsigned i = 0; i < 4; i++)
+		buf_release(&chain[i]);
+}
+
 /* Makes a successor that pins the last n_pins of `added` shards. A pin's version is its shard. */
 static struct msglog_signers pin_shards(const struct msglog_signers *previous, uint32_t added,
 					uint32_t n_pins, const char *endorsers)
@@ -325,6 +340,7 @@ static void added_shards_are_trusted_only_through_endorsed_pins(void **state)
 
 	(void)state;
 	assert_int_equal(walk(&first, 3, 2), 0);
+	assert_int_equal(walk(&first, 2, 3), ERR_SIGNATURE);
 	assert_int_equal(msglog_trust_extend(&trust, &third, fetch, NULL, NULL), 0);
 	assert_int_equal(trust.shards, 5);
 	for (uint32_t shard = 0; shard < 5; shard++)
@@ -388,6 +404,7 @@ int main(void)
 		SHARD_TEST(a_time_is_mapped_to_its_first_record),
 		SHARD_TEST(closing_raises_the_clock_inside_a_batch),
 		cmocka_unit_test(a_minority_cannot_change_the_signers),
+		cmocka_unit_test(the_quorum_does_not_apply_to_an_unchanged_set),
 		cmocka_unit_test(added_shards_are_trusted_only_through_endorsed_pins),
 		cmocka_unit_test(a_checkpoint_needs_a_majority_of_distinct_signers),
 	};
