@@ -109,16 +109,23 @@ static int delete_files(const struct sweep *s, struct bucket *b, struct err *e)
 	return rv;
 }
 
-int sweep_run(struct sweep *s, struct bucket *b, struct err *e)
+int sweep_list(struct sweep *s, struct bucket *b, struct err *e)
 {
 	int rv;
 
 	if (s->n)
 		qsort(s->objects, s->n, sizeof *s->objects, compare_numbers);
 	rv = b->ops->list(b, s->directory, on_listed, s, e);
+	s->listed = !rv;
+	return rv;
+}
+
+int sweep_run(struct sweep *s, struct bucket *b, struct err *e)
+{
+	int rv = sweep_list(s, b, e);
+
 	if (rv)
 		return rv;
-	s->listed = true;
 	if (s->is_current)
 		read_samples(s, b);
 	if (s->foreign > s->state.number && !s->is_current)

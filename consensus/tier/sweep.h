@@ -34,6 +34,8 @@ int sweep_prepare(struct sweep *s, struct store *store, struct err *e);
 /* Blocks, and may run on any thread. Returns 0 if no obsolete file remains, ERR_EXISTS for a file
  * from another history, ERR_AGAIN if the replica may be lagging, or the bucket's error. */
 int sweep_run(struct sweep *s, struct bucket *b, struct err *e);
+/* The first step of sweep_run(), which deletes nothing. Returns 0 or the bucket's error. */
+int sweep_list(struct sweep *s, struct bucket *b, struct err *e);
 
 /* Logs and counts the objects that were missing or damaged, and that the state still lists. */
 uint64_t sweep_report_missing(const struct sweep *s, struct store *store);

@@ -425,7 +425,7 @@ static void run_sweep(struct disk_work *w)
 	job->status = tier_check_marker(job->bucket, job->marker, &job->err);
 	/* The marker may have been lost together with objects, which must be reported. */
 	if (job->status == ERR_CONFIG)
-		sweep_run(&job->sweep, job->bucket, &(struct err){ 0 });
+		sweep_list(&job->sweep, job->bucket, &(struct err){ 0 });
 	if (!job->status)
 		job->status = sweep_run(&job->sweep, job->bucket, &job->err);
 	if (!job->status)
