@@ -13,6 +13,7 @@
 #include "consensus/fsm/slot_fsm.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
+#include "services/audit/audit_fsm.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
@@ -200,6 +201,42 @@ static uint64_t first_local_offset(const struct store *store)
 	return seg.end;
 }
 
+static bool check_destroyed(void *arg, const struct record *rec)
+{
+	struct scan *scan = arg;
+
+	if (rec->key == scan->run->erased && rec->n && !(rec->flags & RECORD_REDACTED) &&
+	    rec->offset < scan->h->erased_end)
+		run_fail(scan->run,
+			 "shard %u: the erasure is complete, but node %u has the payload of record "
+			 "%" PRIu64,
+			 scan->shard, scan->node, rec->offset);
+	return true;
+}
+
+/* Reads the local segments of all signers at the moment at which an erasure becomes complete. */
+static void check_completed_erasure(struct run *r, struct fsm *m)
+{
+	struct history *h = &r->history[m->shard];
+	struct msglog_signers set;
+
+	if (h->completed_end == h->erased_end || audit_erased_end(m) < h->erased_end ||
+	    !audit_get_signers(m, &set))
+		return;
+	h->completed_end = h->erased_end;
+	for (unsigned i = 0; i < set.n; i++) {
+		struct scan scan = { r, h, set.signer[i].node, m->shard };
+		struct sim_node *sn = &r->cluster.nodes[scan.node];
+		struct fsm *signer = sim_cluster_is_up(&r->cluster, scan.node) && !sn->corrupt ?
+					     node_local_fsm(sn->node, m->shard) :
+					     NULL;
+
+		if (signer)
+			store_read(signer->store, first_local_offset(signer->store), UINT32_MAX,
+				   check_destroyed, &scan, NULL);
+	}
+}
+
 /* Copies the replica's new records into the history, and checks its new deletions. */
 void history_update(struct run *r, struct shard *s, unsigned node)
 {
@@ -222,6 +259,7 @@ void history_update(struct run *r, struct shard *s, unsigned node)
 		return;
 	}
 	mark_left_behind(h, fsm_transfer(&s->fsm));
+	check_completed_erasure(r, &s->fsm);
 	/* A trim also raises the start of the inboxes. */
 	for (; h->inbox_start < store_inbox_start(s->store); h->inbox_start++) {
 		check_deletion(r, &h->v[h->inbox_start], node, "removed from its inbox");

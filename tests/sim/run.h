@@ -198,9 +198,10 @@ struct history {
 	uint64_t inbox_start; /* highest store_inbox_start() on any replica */
 	uint64_t trim_logged; /* end of the latest RECORD_TRIM */
 	uint64_t compactions;
-	uint64_t erased_end,
-		erased_us;    /* of the latest commit of the erasure, and when it was seen */
-	uint64_t purged_move; /* the latest move after which records were marked as left behind */
+	uint64_t erased_end;	/* of the latest commit of the erasure */
+	uint64_t erased_us;	/* when that commit was seen */
+	uint64_t completed_end; /* the erased_end that all signers have attested */
+	uint64_t purged_move;	/* the latest move after which records were marked as left behind */
 };
 
 struct check {
