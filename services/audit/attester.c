@@ -74,27 +74,30 @@ static void destroy_payloads(struct attester *a, struct fsm *m, uint64_t end)
 
 /* The files in CONFLICTS_DIR, and the segments of a log that was reverted, may be the only copy of
  * acknowledged messages, so an erasure does not delete them. */
-static bool clear_other_files(struct attester *a, struct fsm *m)
+static int check_other_copies(struct attester *a, struct fsm *m, const struct msglog_signers *set,
+			      struct err *e)
 {
-	uint32_t shard = m->shard;
-	bool was_withheld = a->waits[shard].withheld;
-	struct err e = { 0 };
-
-	a->waits[shard].withheld = conflict_files_exist(a->node) ?
-					   err_set(&e, ERR_EXISTS, CONFLICTS_DIR "/ has files") :
-					   store_check_strays(m->store, &e);
-	if (a->waits[shard].withheld && !was_withheld)
-		log_event(LOG_WARN, "attestation_withheld", "shard=%u error=%s", shard,
-			  log_quote(e.msg));
-	return install_clear_leftovers(a->node, shard) && !a->waits[shard].withheld;
+	if (conflict_files_exist(a->node))
+		return err_set(e, ERR_EXISTS, CONFLICTS_DIR "/ has files");
+	if (!has_all_replicas(a, m->shard, set))
+		return err_set(e, ERR_EXISTS, "the shard has a replica that is not a signer");
+	return store_check_strays(m->store, e);
 }
 
 /* Returns true if the replica may attest an incomplete erasure whose payloads it has destroyed. */
 static bool prepare_attestation(struct attester *a, struct fsm *m, const struct msglog_signers *set)
 {
-	if (!clear_other_files(a, m) || !has_all_replicas(a, m->shard, set))
+	struct erasure_wait *wait = &a->waits[m->shard];
+	bool was_withheld = wait->withheld;
+	struct err e = { 0 };
+
+	wait->withheld = check_other_copies(a, m, set, &e);
+	if (wait->withheld && !was_withheld)
+		log_event(LOG_WARN, "attestation_withheld", "shard=%u error=%s", m->shard,
+			  log_quote(e.msg));
+	if (!install_clear_leftovers(a->node, m->shard) || wait->withheld)
 		return false;
-	if (set->n == 1 || a->waits[m->shard].has_retired_set)
+	if (set->n == 1 || wait->has_retired_set)
 		return true;
 	a->proposing = true;
 	a->retiring_shard = m->shard;

@@ -32,7 +32,7 @@ struct attester {
 		 * destroyed, and the one for which that is true once `purge_mark` is reached. */
 		uint64_t destroyed_end, purging_end;
 		uint64_t purge_mark; /* 0 unless the replica waits for a purge */
-		bool withheld;	     /* see clear_other_files() */
+		bool withheld;	     /* see check_other_copies() */
 		/* snapshot_sender_chunks() at the start of the latest purge, and whether this
 		 * replica has retired a signer set since that value changed or since it opened. */
 		uint64_t chunks_sent;
