@@ -224,16 +224,17 @@ static void check_completed_erasure(struct run *r, struct fsm *m)
 	    !audit_get_signers(m, &set))
 		return;
 	h->completed_end = h->erased_end;
-	for (unsigned i = 0; i < set.n; i++) {
-		struct scan scan = { r, h, set.signer[i].node, m->shard };
-		struct sim_node *sn = &r->cluster.nodes[scan.node];
-		struct fsm *signer = sim_cluster_is_up(&r->cluster, scan.node) && !sn->corrupt ?
-					     node_local_fsm(sn->node, m->shard) :
-					     NULL;
+	for (unsigned node = 1; node <= r->cluster.cfg.nodes; node++) {
+		struct scan scan = { r, h, node, m->shard };
+		struct sim_node *sn = &r->cluster.nodes[node];
+		struct fsm *replica = sim_cluster_is_up(&r->cluster, node) && !sn->corrupt ?
+					      node_local_fsm(sn->node, m->shard) :
+					      NULL;
 
-		if (signer)
-			store_read(signer->store, first_local_offset(signer->store), UINT32_MAX,
-				   check_destroyed, &scan, NULL);
+		for (unsigned i = 0; replica && i < set.n; i++)
+			if (set.signer[i].node == node_id(sn->node))
+				store_read(replica->store, first_local_offset(replica->store),
+					   UINT32_MAX, check_destroyed, &scan, NULL);
 	}
 }
 
