@@ -109,6 +109,16 @@ void hold_workload_check_record(struct run *r, const struct history *h, const st
 				 k->shard, k->offset);
 }
 
+/* A broken voter that has never announced its key must be replaced before the others attest. */
+static bool waits_for_operator(struct run *r, struct node *n, struct fsm *m)
+{
+	struct msglog_signers set;
+
+	return conflict_files_exist(n) ||
+	       (r->cluster.nodes[r->cluster.cfg.nodes].corrupt && audit_get_signers(m, &set) &&
+		set.n + 1 == node_set_count(node_shard_voters(n, m->shard)));
+}
+
 static bool has_finished_erasures(struct run *r, unsigned node, struct fsm *m)
 {
 	uint64_t end = erasure_committed_end(m);
@@ -119,7 +129,7 @@ static bool has_finished_erasures(struct run *r, unsigned node, struct fsm *m)
 		return false;
 	return !end ||
 	       (store_deletions_done(m->store, end) &&
-		(!r->auditor || conflict_files_exist(r->cluster.nodes[node].node) ||
+		(!r->auditor || waits_for_operator(r, r->cluster.nodes[node].node, m) ||
 		 audit_is_attested(m, (uint32_t)node_id(r->cluster.nodes[node].node), end, 0)));
 }
 
