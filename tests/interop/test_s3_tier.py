@@ -5,6 +5,7 @@ import os
 import pytest
 
 from bucket import Bucket
+from minio import Minio
 from support.api.device import hex_id, new_accounts
 from support.api.traffic import read_all, send
 from support.audit.verify import DELETED, NOT_ERASED, VERIFIED, Auditor
@@ -41,9 +42,8 @@ def test_segments_move_to_the_bucket_and_survive_a_wrong_key(backup_service, tmp
         assert [r["body"] for r in asyncio.run(read_all(node.address, recipient))] == bodies
 
 
+@pytest.mark.parametrize("backup_service", [Minio], indirect=True, ids=["minio"])
 def test_bucket_with_versioning_is_refused(backup_service, tmp_path):
-    if not hasattr(backup_service, "enable_versioning"):
-        pytest.skip("the service has no versioning")
     bucket = Bucket(backup_service, tmp_path)
     backup_service.enable_versioning(bucket.bucket)
     with running(tmp_path / "data",
