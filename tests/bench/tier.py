@@ -12,12 +12,9 @@ from bench.common.cluster import Cluster
 from bench.common.options import make_parser
 from bench.common.results import Results, interleave, print_report
 from bench.common.workspace import DIR, background, run
-from support.testenv import ROOT
+from support.host.bucket import Bucket
+from support.host.minio import Minio
 from support.waiting import until
-
-sys.path.append(str(ROOT / "tests/interop"))
-from bucket import Bucket  # noqa: E402
-from minio import Minio  # noqa: E402
 
 # With these small sizes, disk usage reaches its steady state within minutes.
 SETTINGS = ("shards.count=8 store.segment_size=8MiB retain.period=1s retain.rate=64MiB tier.age=1s "

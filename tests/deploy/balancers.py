@@ -10,7 +10,8 @@ from types import SimpleNamespace
 from support import certs
 from support.api.http_client import call_raw
 from support.api.keyring import b64
-from support.host.nginx import edited, free_port, is_listening
+from support.host.nginx import edited, is_listening
+from support.host.ports import free_port
 from support.testenv import ROOT, WAIT_S
 from support.waiting import until
 

@@ -9,7 +9,7 @@ import json
 import secrets
 import subprocess
 
-from support.host.nginx import free_port
+from support.host.ports import free_port
 from support.testenv import WAIT_S
 from support.waiting import until
 

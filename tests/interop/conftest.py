@@ -9,8 +9,8 @@ import re
 import pytest
 
 from javascript import HERE, PageServer, install_packages
-from minio import Minio
 from seaweed import WEED, Seaweed
+from support.host.minio import Minio
 from support.server import Node
 from support.testenv import BUILD, ROOT
 from swift import Swift

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import requests
 
+from support.host.ports import free_ports
 from support.waiting import until
-from swift import free_ports
 
 WAIT_S = 60
 WEED = os.environ.get("QUIPU_WEED") or shutil.which("weed")

@@ -4,9 +4,9 @@ import http.client
 import os
 import re
 import signal
-import socket
 import subprocess
 
+from support.host.ports import free_ports
 from support.waiting import until
 
 WAIT_S = 60
@@ -60,14 +60,6 @@ use = egg:swift#bulk
 [filter:slo]
 use = egg:swift#slo
 """
-
-
-def free_ports(n):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(n)]
-    ports = [s.getsockname()[1] for s in sockets]
-    for s in sockets:
-        s.close()
-    return ports
 
 
 class Swift:

@@ -8,12 +8,12 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from bucket import Bucket
-from minio import Minio
 from support.audit.audit_api import wait_signed
 from support.audit.verify import RESTORED, Auditor
 from support.client.users import Users, link
 from support.ctl.backup import config, following, restore, settings_of, wait_backed_up
+from support.host.bucket import Bucket
+from support.host.minio import Minio
 from support.programs import QUIPU, quipuctl
 from support.server import Cluster, Process
 from support.testenv import WAIT_S

@@ -8,10 +8,10 @@ import subprocess
 import pytest
 import requests
 
-from bucket import Bucket
 from support.api.tus import Upload
 from support.client.files import LARGE
 from support.client.users import Users
+from support.host.bucket import Bucket
 from support.host.nginx import nginx
 from support.server import Node
 from support.testenv import WAIT_S

@@ -5,12 +5,12 @@ import base64
 import json
 import os
 import shutil
-import socket
 import subprocess
 import urllib.request
 
 import pytest
 
+from support.host.ports import free_port
 from support.testenv import BUILD
 from support.waiting import until
 
@@ -195,12 +195,6 @@ def vapid_key(services):
     point = subprocess.run(["openssl", "pkey", "-in", services.ec, "-pubout", "-outform",
                             "DER"], check=True, capture_output=True).stdout[-65:]
     return base64.urlsafe_b64encode(point).decode().rstrip("=")
-
-
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
 
 
 def post(url, body):

@@ -8,9 +8,9 @@ import threading
 import pytest
 import requests
 
-from bucket import Bucket
 from support.api.http_client import call_raw
 from support.api.tus import Upload
+from support.host.bucket import Bucket
 from support.programs import run_program
 from support.server import Cluster, Node
 from support.testenv import BUILD, WAIT_S

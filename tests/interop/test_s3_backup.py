@@ -9,10 +9,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from bucket import Bucket
 from support.api.device import new_accounts
 from support.api.traffic import read_all
 from support.ctl.backup import admin_relay, following, wait_backed_up
+from support.host.bucket import Bucket
 from support.programs import quipuctl
 from support.server import Node
 from support.testenv import BUILD, WAIT_S

@@ -4,11 +4,11 @@ import os
 
 import pytest
 
-from bucket import Bucket
-from minio import Minio
 from support.api.device import hex_id, new_accounts
 from support.api.traffic import read_all, send
 from support.audit.verify import DELETED, NOT_ERASED, VERIFIED, Auditor
+from support.host.bucket import Bucket
+from support.host.minio import Minio
 from support.node_state import on_disk
 from support.presets import TIERED, running
 from support.server import metric

@@ -6,14 +6,9 @@ import re
 import socket
 import subprocess
 
+from support.host.ports import free_port
 from support.testenv import ROOT, WAIT_S
 from support.waiting import until
-
-
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
 
 
 def is_listening(process, port):

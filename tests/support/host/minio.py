@@ -1,12 +1,12 @@
-"""Runs MinIO from conda-forge on loopback, as a real S3 service for the backup tests. It has the
-part of the interface of swift.py that they need, and uses curl to sign its own requests."""
+"""Runs MinIO from conda-forge on loopback, as a real S3 service. It has a part of the interface of
+tests/interop/swift.py, and uses curl to sign its own requests."""
 import os
 import re
 import subprocess
 
 from support.conda import conda_program
+from support.host.ports import free_ports
 from support.waiting import until
-from swift import free_ports
 
 WAIT_S = 60
 
