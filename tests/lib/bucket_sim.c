@@ -93,6 +93,8 @@ static int on_remove(struct bucket *bucket, const char *name, struct err *e)
 	struct bucket_sim *b = to_connection(bucket)->sim;
 	struct bucket_sim_object *o = find(b, name);
 
+	if (b->sim->now_us < b->refuses_deletes_until_us)
+		return err_set(e, ERR_UNAVAILABLE, "the bucket refuses deletions");
 	if (maybe_fail(bucket, e))
 		return ERR_UNAVAILABLE;
 	if (o) {

@@ -40,6 +40,7 @@ struct bucket_sim {
 	struct sim *sim;
 	struct rand rand;
 	enum bucket_fault fault;
+	uint64_t refuses_deletes_until_us; /* whatever the fault */
 	struct bucket_sim_object *objects;
 	size_t n, cap;
 	uint64_t n_puts, n_gets, n_removed, n_faults;

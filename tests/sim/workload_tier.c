@@ -12,6 +12,7 @@
 #include <string.h>
 
 #define FAULT_MAX_US 3000000
+#define REFUSAL_US 10000000
 
 static void change_fault(void *arg)
 {
@@ -81,6 +82,9 @@ void tier_workload_check_record(struct run *r, uint32_t shard, const struct reco
 	if (rec->kind == RECORD_ERASE_COMMITTED && rec->key == r->erased) {
 		h->erased_end = rec->offset + 1;
 		h->erased_us = r->cluster.sim.now_us;
+		/* The other faults end before a replica is ready to attest. */
+		if (r->cluster.cfg.seed % 2)
+			r->cluster.bucket.refuses_deletes_until_us = h->erased_us + REFUSAL_US;
 	}
 	if (rec->kind == RECORD_ATTESTATION && h->erased_end &&
 	    !msglog_attestation_parse(&a, rec->payload, rec->payload_len, NULL) &&
