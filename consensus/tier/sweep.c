@@ -117,6 +117,8 @@ int sweep_list(struct sweep *s, struct bucket *b, struct err *e)
 		qsort(s->objects, s->n, sizeof *s->objects, compare_numbers);
 	rv = b->ops->list(b, s->directory, on_listed, s, e);
 	s->listed = !rv;
+	if (s->listed && s->is_current)
+		read_samples(s, b);
 	return rv;
 }
 
@@ -126,8 +128,6 @@ int sweep_run(struct sweep *s, struct bucket *b, struct err *e)
 
 	if (rv)
 		return rv;
-	if (s->is_current)
-		read_samples(s, b);
 	if (s->foreign > s->state.number && !s->is_current)
 		return err_set(e, ERR_AGAIN, "%s has an object that this replica does not know yet",
 			       s->directory);
