@@ -96,9 +96,10 @@ void store_hold(struct store *s, bool on)
 
 struct stray_search {
 	struct store *store;
+	/* An error ends the search. */
+	int (*on_stray)(struct stray_search *x, const char *path, uint64_t base, uint32_t gen);
 	char dir[48];
-	char path[320]; /* of the last stray file that was found */
-	bool deletes;
+	unsigned n_deleted;
 	int status;
 	struct err *e;
 };
@@ -116,24 +117,15 @@ static bool is_listed(struct store *s, uint64_t base, uint32_t gen)
 static void visit_file(void *arg, const char *name, bool is_dir)
 {
 	struct stray_search *x = arg;
-	struct disk *disk = x->store->disk;
-	const struct segment *seg;
+	char path[320];
 	uint64_t base;
 	uint32_t gen;
-	bool is_compacting;
 
 	if (is_dir || x->status || sscanf(name, "%16" SCNx64 ".%" SCNu32, &base, &gen) != 2 ||
 	    is_listed(x->store, base, gen))
 		return;
-	seg = segment_by_base(x->store, base);
-	is_compacting = seg && !seg->remote && gen == seg->target_generation;
-	if (x->deletes ? !seg && base >= x->store->trim : is_compacting)
-		return;
-	snprintf(x->path, sizeof x->path, "%s/%s", x->dir, name);
-	if (x->deletes) {
-		log_event(LOG_INFO, "stray_file_deleted", "path=%s", log_quote(x->path));
-		x->status = disk->ops->unlink(disk, x->path, x->e);
-	}
+	snprintf(path, sizeof path, "%s/%s", x->dir, name);
+	x->status = x->on_stray(x, path, base, gen);
 }
 
 static int search_strays(struct stray_search *x)
@@ -144,20 +136,40 @@ static int search_strays(struct stray_search *x)
 	return disk->ops->list(disk, x->dir, visit_file, x, x->e) ?: x->status;
 }
 
+/* A file that starts where no segment starts may be from a log that was reverted. */
+static int delete_stray(struct stray_search *x, const char *path, uint64_t base, uint32_t)
+{
+	struct disk *disk = x->store->disk;
+
+	if (!segment_by_base(x->store, base) && base >= x->store->trim)
+		return 0;
+	log_event(LOG_INFO, "stray_file_deleted", "path=%s", log_quote(path));
+	x->n_deleted++;
+	return disk->ops->unlink(disk, path, x->e);
+}
+
 int store_delete_strays(struct store *s, struct err *e)
 {
-	struct stray_search x = { .store = s, .deletes = true, .e = e };
+	struct stray_search x = { .store = s, .on_stray = delete_stray, .e = e };
 	int rv = search_strays(&x);
 
-	return rv || !x.path[0] ? rv : s->disk->ops->fsync_dir(s->disk, x.dir, e);
+	return rv || !x.n_deleted ? rv : s->disk->ops->fsync_dir(s->disk, x.dir, e);
+}
+
+/* A running compaction writes its target before the state lists it. */
+static int report_stray(struct stray_search *x, const char *path, uint64_t base, uint32_t gen)
+{
+	const struct segment *seg = segment_by_base(x->store, base);
+
+	if (seg && !seg->remote && gen == seg->target_generation)
+		return 0;
+	return err_set(x->e, ERR_EXISTS, "%s is not part of the log", path);
 }
 
 int store_check_strays(struct store *s, struct err *e)
 {
-	struct stray_search x = { .store = s, .e = e };
-	int rv = search_strays(&x);
-
-	return rv || !x.path[0] ? rv : err_set(e, ERR_EXISTS, "%s is not part of the log", x.path);
+	return search_strays(
+		&(struct stray_search){ .store = s, .on_stray = report_stray, .e = e });
 }
 
 static bool load_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
