@@ -112,11 +112,20 @@ void hold_workload_check_record(struct run *r, const struct history *h, const st
 /* A broken voter that has never announced its key must be replaced before the others attest. */
 static bool waits_for_operator(struct run *r, struct node *n, struct fsm *m)
 {
+	unsigned last = r->cluster.cfg.nodes;
+	uint64_t broken = net_sim_id(r->cluster.net, last);
+	struct node_set voters = node_shard_voters(n, m->shard);
 	struct msglog_signers set;
 
-	return conflict_files_exist(n) ||
-	       (r->cluster.nodes[r->cluster.cfg.nodes].corrupt && audit_get_signers(m, &set) &&
-		set.n + 1 == node_set_count(node_shard_voters(n, m->shard)));
+	if (conflict_files_exist(n))
+		return true;
+	if (!r->cluster.nodes[last].corrupt || !node_set_has(&voters, broken) ||
+	    !audit_get_signers(m, &set))
+		return false;
+	for (unsigned i = 0; i < set.n; i++)
+		if (set.signer[i].node == broken)
+			return false;
+	return true;
 }
 
 static bool has_finished_erasures(struct run *r, unsigned node, struct fsm *m)
