@@ -101,7 +101,7 @@ objects = $(patsubst %.c,$(2)/obj/%.o,$(1))
 
 # libtools.a has the code that programs share, and the parts of programs that tests link.
 TOOLS := $(foreach d,lib backup quipu-audit/reader quipu-audit/person,$(call sources,tools/$(d))) \
-	tools/quipu-audit/sentence.c \
+	tools/quipu-audit/sentence.c tools/quipu-audit/verify/erasures.c \
 	tools/quipud/service_list.c tools/quipu-image/blurhash.c tools/quipu-video/xiph.c
 
 # ---- Flags -------------------------------------------------------------------------------

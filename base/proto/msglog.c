@@ -164,7 +164,8 @@ int msglog_signers_parse(struct msglog_signers *set, const void *p, size_t n, st
 /* ---- Attestations ------------------------------------------------------------------------ */
 
 void msglog_attestation_put(struct buf *out, const struct msglog_signers *set, uint64_t size,
-			    unsigned node, const struct sign_key *key, uint64_t time_s)
+			    uint64_t round, unsigned node, const struct sign_key *key,
+			    uint64_t time_s)
 {
 	struct note_key name = msglog_node_key(set->id.cluster, node, key->public);
 	char origin[NOTE_NAME_MAX];
@@ -172,7 +173,7 @@ void msglog_attestation_put(struct buf *out, const struct msglog_signers *set, u
 
 	format_origin(origin, &set->id, "erased");
 	note_put_text(&text, origin, size, set->hash);
-	buf_printf(&text, "%" PRIu64 "\n", set->version);
+	buf_printf(&text, "%" PRIu64 "\n%" PRIu64 "\n", set->version, round);
 	buf_put(out, text.data, text.len);
 	buf_u8(out, '\n');
 	note_sign(out, cursor_of(text.data, text.len), &name, key, time_s);
@@ -188,8 +189,11 @@ int msglog_attestation_parse(struct msglog_attestation *a, const void *p, size_t
 		return ERR_FORMAT;
 	in = a->note.extensions;
 	a->signers_version = note_get_number(&in, TLOG_SIZE_MAX);
-	if (!note_skip(&in, "\n") || !cursor_done(&in) || !a->signers_version)
+	if (!note_skip(&in, "\n") || !a->signers_version)
 		return err_set(e, ERR_FORMAT, "the attestation names no signer set");
+	a->round = note_get_number(&in, TLOG_SIZE_MAX);
+	if (!note_skip(&in, "\n") || !cursor_done(&in))
+		return err_set(e, ERR_FORMAT, "the attestation does not end with its round");
 	return 0;
 }
 
@@ -433,22 +437,9 @@ static int fetch_previous_set(struct chain_walk *w, struct msglog_signers *set, 
 	return fetch_set_with_hash(w, previous, set, e);
 }
 
-/* The leader repeats a set to invalidate attestations, even while a member is down. A repetition
- * gives no key more authority, so it does not need the quorum of the trust file. */
-static bool is_repetition(const struct msglog_signers *set, const struct msglog_signers *next)
-{
-	if (next->id.epoch != set->id.epoch || next->n_pins || next->n != set->n)
-		return false;
-	for (unsigned i = 0; i < set->n; i++)
-		if (next->signer[i].node != set->signer[i].node ||
-		    memcmp(next->signer[i].key, set->signer[i].key, SIGN_PUBLIC_LEN))
-			return false;
-	return true;
-}
-
 static int follow_endorsement(struct chain_walk *w, struct msglog_signers *set, struct err *e)
 {
-	unsigned count, needed = msglog_endorsements_needed(set);
+	unsigned count, needed = at_least_quorum(w->trust, msglog_endorsements_needed(set));
 	struct msglog_signers next;
 	int rv = fetch_set(w, set->version + 1, &next, e);
 
@@ -459,8 +450,6 @@ static int follow_endorsement(struct chain_walk *w, struct msglog_signers *set, 
 		return err_set(e, ERR_SIGNATURE,
 			       "signer set %" PRIu64 " does not continue the trusted one",
 			       next.version);
-	if (!is_repetition(set, &next))
-		needed = at_least_quorum(w->trust, needed);
 	count = msglog_count_cosignatures(&w->note, set, NULL);
 	if (count < needed)
 		return err_set(e, ERR_SIGNATURE,

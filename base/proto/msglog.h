@@ -36,6 +36,9 @@
  *   SIZE
  *   HASH                of the signer set to which the replica belongs, in base64
  *   VERSION             of that set
+ *   ROUND               increases whenever the earlier attestations cease to count
+ *
+ * An erasure is complete when all members of a set have attested it in one round.
  *
  * The functions keep no state and are thread-safe. */
 #ifndef QUIPU_BASE_PROTO_MSGLOG_H
@@ -108,11 +111,12 @@ static inline unsigned msglog_endorsements_needed(const struct msglog_signers *s
 
 /* Appends the attestation of `node`, a member of `set`. time_s is Unix time. */
 void msglog_attestation_put(struct buf *out, const struct msglog_signers *set, uint64_t size,
-			    unsigned node, const struct sign_key *key, uint64_t time_s);
+			    uint64_t round, unsigned node, const struct sign_key *key,
+			    uint64_t time_s);
 
 struct msglog_attestation {
 	struct note note; /* Points into the input. Its `root` is the hash of the signer set. */
-	uint64_t signers_version;
+	uint64_t signers_version, round;
 	/* Set by msglog_attestation_verify(): */
 	unsigned member; /* The signer's index in the set. */
 	uint64_t time_s;

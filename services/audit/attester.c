@@ -1,5 +1,6 @@
 /* Signs and proposes the attestations of erasures. See attester.h. */
 #include "services/audit/attester.h"
+#include "base/crypto/hash.h"
 #include "base/minmax.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
@@ -20,20 +21,16 @@
 /* A failed proposal is repeated when the shard is checked again. */
 static void on_attested(void *arg, const struct audit_attest_response *res)
 {
-	(void)res;
-	((struct attester *)arg)->proposing = false;
-}
-
-static void on_retired(void *arg, const struct audit_retire_signers_response *res)
-{
 	struct attester *a = arg;
 
-	a->waits[a->retiring_shard].has_retired_set = !res->status;
+	if (a->starting)
+		a->starting->has_started_round = !res->status;
 	a->proposing = false;
 }
 
 /* A replica outside the set, such as a standby, may have received the payloads too. */
-static bool has_all_replicas(struct attester *a, uint32_t shard, const struct msglog_signers *set)
+static bool signers_are_replicas(struct attester *a, uint32_t shard,
+				 const struct msglog_signers *set)
 {
 	struct node_set voters = node_shard_voters(a->node, shard);
 
@@ -65,7 +62,7 @@ static void destroy_payloads(struct attester *a, struct fsm *m, uint64_t end)
 	    tier_deletions_done(a->node, m->shard, end)) {
 		uint64_t chunks_sent = snapshot_sender_chunks(a->node, m->shard);
 
-		wait->has_retired_set &= chunks_sent == wait->chunks_sent;
+		wait->has_started_round &= chunks_sent == wait->chunks_sent;
 		wait->chunks_sent = chunks_sent;
 		wait->purging_end = end;
 		wait->purge_mark = node_request_journal_purge(a->node);
@@ -79,8 +76,8 @@ static int check_other_copies(struct attester *a, struct fsm *m, const struct ms
 {
 	if (conflict_files_exist(a->node))
 		return err_set(e, ERR_EXISTS, CONFLICTS_DIR "/ has files");
-	if (!has_all_replicas(a, m->shard, set))
-		return err_set(e, ERR_EXISTS, "the shard has a replica that is not a signer");
+	if (!signers_are_replicas(a, m->shard, set))
+		return err_set(e, ERR_EXISTS, "the shard's replicas differ from its signers");
 	return store_check_strays(m->store, e);
 }
 
@@ -88,48 +85,49 @@ static int check_other_copies(struct attester *a, struct fsm *m, const struct ms
 static bool prepare_attestation(struct attester *a, struct fsm *m, const struct msglog_signers *set)
 {
 	struct erasure_wait *wait = &a->waits[m->shard];
-	bool was_withheld = wait->withheld;
 	struct err e = { 0 };
+	bool withheld = check_other_copies(a, m, set, &e);
+	uint64_t hash = withheld ? xxh3(e.msg, strlen(e.msg)) : 0;
 
-	wait->withheld = check_other_copies(a, m, set, &e);
-	if (wait->withheld && !was_withheld)
+	if (withheld && hash != wait->withheld_hash)
 		log_event(LOG_WARN, "attestation_withheld", "shard=%u error=%s", m->shard,
 			  log_quote(e.msg));
-	if (!install_clear_leftovers(a->node, m->shard) || wait->withheld)
-		return false;
-	if (set->n == 1 || wait->has_retired_set)
-		return true;
-	a->proposing = true;
-	a->retiring_shard = m->shard;
-	service_start(node_client(a->node), m->shard, audit_retire_signers(NULL, on_retired), a,
-		      &a->call);
-	return false;
+	wait->withheld_hash = hash;
+	return install_clear_leftovers(a->node, m->shard) && !withheld;
 }
 
 /* Returns false if the replica has payloads to destroy first. */
 static bool attest_if_due(struct attester *a, struct fsm *m, const struct sign_key *key)
 {
+	struct erasure_wait *wait = &a->waits[m->shard];
 	uint32_t node = (uint32_t)node_id(a->node);
-	uint64_t end = erasure_committed_end(m), size;
+	uint64_t end = erasure_committed_end(m), round, size;
+	struct audit_attest_request req = { 0 };
 	struct buf note = BUF_INIT;
 	struct msglog_signers set;
 
-	if (!end || audit_is_attested(m, node, end, audit_get_state(m).signers_version) ||
-	    !audit_get_signers(m, &set) || !is_member(&set, node, key))
+	if (!end)
+		return true;
+	round = audit_attestation_round(m);
+	if (audit_is_attested(m, node, end, round) || !audit_get_signers(m, &set) ||
+	    !is_member(&set, node, key))
 		return true;
 	destroy_payloads(a, m, end);
-	size = a->waits[m->shard].destroyed_end;
-	if (!size || audit_is_attested(m, node, size, set.version) || audit_signers_are_retired(m))
+	size = wait->destroyed_end;
+	if (!size || audit_is_attested(m, node, size, round))
 		return false;
 	/* The repetition of a complete erasure leaves the files that were set aside since. */
-	if (size > audit_erased_end(m) && !prepare_attestation(a, m, &set))
-		return false;
-	msglog_attestation_put(&note, &set, size, node, key,
+	if (size > audit_erased_end(m)) {
+		if (!prepare_attestation(a, m, &set))
+			return false;
+		req.starts_round = !wait->has_started_round;
+	}
+	msglog_attestation_put(&note, &set, size, round + req.starts_round, node, key,
 			       clock_wall_ms(node_env(a->node)->clock) / 1000);
+	req.attestation = buf_bytes(&note);
 	a->proposing = true;
-	service_start(node_client(a->node), m->shard,
-		      audit_attest(&(struct audit_attest_request){ buf_bytes(&note) }, on_attested),
-		      a, &a->call);
+	a->starting = req.starts_round ? wait : NULL;
+	service_start(node_client(a->node), m->shard, audit_attest(&req, on_attested), a, &a->call);
 	buf_release(&note);
 	return true;
 }
@@ -154,6 +152,8 @@ static void check_shard(struct attester *a, struct fsm *m, const struct sign_key
 void attester_forget(struct attester *a, uint32_t shard)
 {
 	a->waits[shard] = (struct erasure_wait){ 0 };
+	if (a->starting == &a->waits[shard])
+		a->starting = NULL;
 }
 
 void attester_tick(struct attester *a, const struct sign_key *key)

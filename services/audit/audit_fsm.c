@@ -89,12 +89,12 @@ static const uint8_t *attested_key(uint8_t key[ATTESTED_KEY_LEN], uint32_t node)
 	return key;
 }
 
-bool audit_is_attested(struct fsm *m, uint32_t node, uint64_t size, uint64_t signers_version)
+bool audit_is_attested(struct fsm *m, uint32_t node, uint64_t size, uint64_t round)
 {
 	uint8_t key[ATTESTED_KEY_LEN];
 	struct cursor row = get_row(m, attested_key(key, node), sizeof key);
 
-	return cursor_u64(&row) >= size && cursor_u64(&row) >= signers_version;
+	return cursor_u64(&row) >= size && cursor_u64(&row) >= round;
 }
 
 uint64_t audit_erased_end(struct fsm *m)
@@ -104,12 +104,18 @@ uint64_t audit_erased_end(struct fsm *m)
 	return cursor_u64(&row);
 }
 
-bool audit_signers_are_retired(struct fsm *m)
+uint64_t audit_attestation_round(struct fsm *m)
 {
-	uint64_t version = audit_get_state(m).signers_version;
-	struct cursor row = get_row(m, "retired", 7);
+	struct cursor row = get_row(m, "round", 5);
 
-	return version && cursor_u64(&row) == version;
+	return cursor_u64(&row);
+}
+
+static void start_attestation_round(struct fsm *m)
+{
+	uint64_t round = audit_attestation_round(m) + 1;
+
+	put_u64(row_put(m->store, T_CHECKPOINT, "round", 5, 8), round);
 }
 
 static uint64_t log_size(struct fsm *m)
@@ -170,6 +176,7 @@ static int change_signers(struct fsm *m, struct bytes note, struct audit_state *
 		return ST_CHANGED;
 	put_row(m, signers_key(key, next.version), sizeof key, note);
 	state->signers_version = next.version;
+	start_attestation_round(m);
 	if (next.id.epoch != current.id.epoch) {
 		row_del(m->store, T_CHECKPOINT, "witnessed", 9);
 		state->witnessed_size = 0;
@@ -192,7 +199,7 @@ OP_HANDLER(audit_store_checkpoint)
 
 	if (!parse_checkpoint(m, req->checkpoint, &c))
 		return ST_BAD_REQUEST;
-	/* A new leader may have started its round before it applied its predecessor's. */
+	/* A new leader may have started to cosign before it applied the previous checkpoint. */
 	if (req->signers_version != state.signers_version || c.size < state.size)
 		return ST_CHANGED;
 	if (req->signers.len)
@@ -228,7 +235,7 @@ OP_HANDLER(audit_store_witnessed)
 	return ST_OK;
 }
 
-static void advance_erased_end(struct fsm *m, const struct msglog_signers *set)
+static void advance_erased_end(struct fsm *m, const struct msglog_signers *set, uint64_t round)
 {
 	uint8_t key[ATTESTED_KEY_LEN];
 	uint64_t end = UINT64_MAX;
@@ -237,7 +244,7 @@ static void advance_erased_end(struct fsm *m, const struct msglog_signers *set)
 		struct cursor row = get_row(m, attested_key(key, set->signer[i].node), sizeof key);
 
 		end = min_u64(end, cursor_u64(&row));
-		if (cursor_u64(&row) != set->version)
+		if (cursor_u64(&row) != round)
 			return;
 	}
 	if (end > audit_erased_end(m))
@@ -255,28 +262,23 @@ OP_HANDLER(audit_attest)
 	if (msglog_attestation_parse(&a, req->attestation.data, req->attestation.len, NULL) ||
 	    a.note.size > log_size(m))
 		return ST_BAD_REQUEST;
-	if (!audit_get_signers(m, &set) || audit_signers_are_retired(m) ||
-	    msglog_attestation_verify(&a, &set, NULL))
+	/* A replica must not take another replica's new round for its own, because that round may
+	 * have begun before the replica destroyed its payloads. */
+	if (a.round != audit_attestation_round(m) + req->starts_round ||
+	    !audit_get_signers(m, &set) || msglog_attestation_verify(&a, &set, NULL))
 		return ST_CHANGED;
 	node = set.signer[a.member].node;
-	if (audit_is_attested(m, node, a.note.size, set.version))
+	if (audit_is_attested(m, node, a.note.size, a.round))
 		return ST_EXISTS;
+	if (req->starts_round)
+		start_attestation_round(m);
 	row = row_put(m->store, T_CHECKPOINT, attested_key(key, node), sizeof key, 16);
 	put_u64(row, a.note.size);
-	put_u64(row + 8, set.version);
-	advance_erased_end(m, &set);
+	put_u64(row + 8, a.round);
+	advance_erased_end(m, &set, a.round);
 	record = fsm_add_record(m, RECORD_ATTESTATION, ctx->nonce);
 	record->payload = req->attestation.data;
 	record->payload_len = (uint32_t)req->attestation.len;
-	return ST_OK;
-}
-
-OP_HANDLER(audit_retire_signers)
-{
-	uint64_t version = audit_get_state(m).signers_version;
-
-	put_u64(row_put(m->store, T_CHECKPOINT, "retired", 7, 8), version);
-	m->events |= EVENT_RENEWAL_DUE;
 	return ST_OK;
 }
 

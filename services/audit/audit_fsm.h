@@ -6,8 +6,9 @@
  *                             renewing (u8)
  *   "checkpoint"              the latest checkpoint
  *   "witnessed"               the latest checkpoint of this epoch that witnesses have cosigned
- *   "retired"                 the version of the latest retired signer set (u64)
+ *   "round"                   see audit_attestation_round() (u64)
  *   "erased"                  see audit_erased_end() (u64)
+ *   'a', node (be u32)        the size and round of the node's latest attestation (u64 each)
  *   's', version (be u64)     a signer set */
 #ifndef QUIPU_SERVICES_AUDIT_AUDIT_FSM_H
 #define QUIPU_SERVICES_AUDIT_AUDIT_FSM_H
@@ -37,13 +38,14 @@ bool audit_compute_root(struct fsm *m, uint64_t size, tlog_hash root);
  * Returns false if that record cannot be read. */
 bool audit_limit_time(struct fsm *m, uint64_t size, uint64_t *time_ms);
 
+/* Returns the round whose attestations count. Each signer set starts a round, and so can an
+ * attestation. */
+uint64_t audit_attestation_round(struct fsm *m);
+
 /* Returns true if the log has such an attestation of the node, or a later one. */
-bool audit_is_attested(struct fsm *m, uint32_t node, uint64_t size, uint64_t signers_version);
+bool audit_is_attested(struct fsm *m, uint32_t node, uint64_t size, uint64_t round);
 
-/* Returns the greatest size that all members of one signer set have attested, or 0. */
+/* Returns the greatest size that all signers have attested in one round, or 0. */
 uint64_t audit_erased_end(struct fsm *m);
-
-/* Returns true from audit_retire_signers until the next signer set is stored. */
-bool audit_signers_are_retired(struct fsm *m);
 
 #endif

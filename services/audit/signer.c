@@ -60,7 +60,7 @@ struct leadership {
 	struct audit_signer *signer;
 	uint32_t shard;
 	/* The stored state, cached so that an idle shard reads no rows. */
-	bool loaded, lacks_log_signature, renewing, set_is_retired;
+	bool loaded, lacks_log_signature, renewing;
 	struct msglog_signers current; /* version 0 if there is none */
 	uint64_t signed_size;
 
@@ -233,16 +233,15 @@ static void cosign(const struct audit_signer *s, const struct sign_key *secret,
 }
 
 /* Writes the text of the next signer set, if this node derives one with the requested hash. The
- * leader may have collected fewer pins than this node, or may replace a retired set unchanged. */
+ * leader may have collected fewer pins than this node. */
 static bool put_requested_set(const struct audit_signer *s, struct fsm *m,
 			      const struct msglog_signers *current, const tlog_hash hash,
 			      struct buf *text)
 {
 	struct msglog_signers next;
 
-	if (!memcmp(hash, (tlog_hash){ 0 }, SHA256_LEN)) /* The round changes no set. */
+	if (!derive_next_set(s, m, current, &next) && !shard_pins_append(&s->pins, &next))
 		return false;
-	derive_next_set(s, m, current, &next);
 	do {
 		buf_clear(text);
 		msglog_signers_put(text, &next);
@@ -572,7 +571,6 @@ static void load_state(struct leadership *l, struct fsm *m)
 		l->set_stale_ms = 0;
 	l->signed_size = audit_get_state(m).size;
 	l->renewing = audit_get_state(m).renewing;
-	l->set_is_retired = audit_signers_are_retired(m);
 }
 
 /* Returns true if the signer set is out of date, and tracks since when. */
@@ -587,7 +585,7 @@ static bool check_set(struct leadership *l, struct fsm *m, struct msglog_signers
 		l->lacks_log_signature = !has_log_signature(l->signer, m);
 		l->loaded = true;
 	}
-	changed = derive_next_set(l->signer, m, &l->current, next) || l->set_is_retired;
+	changed = derive_next_set(l->signer, m, &l->current, next);
 	if (!changed)
 		l->set_stale_ms = 0;
 	else if (!l->set_stale_ms)
@@ -685,10 +683,8 @@ static void on_events(void *arg, uint32_t shard, uint32_t events)
 	struct audit_signer *s = arg;
 	struct leadership *l = s->shards[shard].leadership;
 
-	if (l && events & EVENT_RENEWAL_DUE) {
+	if (l && events & EVENT_RENEWAL_DUE)
 		l->renewing = true;
-		l->set_is_retired = audit_signers_are_retired(node_local_fsm(s->node, shard));
-	}
 	if (!l || !(events & EVENT_CHECKPOINT))
 		return;
 	end_round(l); /* if there is one, it was based on the state before this checkpoint */

@@ -1,7 +1,7 @@
-/* Fuzzes everything that an auditor receives about the message log: checkpoints, signer sets, trust
- * files, verifier keys, signed cuts, heads, pages and entries. Each decoder gets the same input.
- * What a decoder accepts must survive a round trip, and nothing may verify against a key or root of
- * the test. */
+/* Fuzzes everything that an auditor receives about the message log: checkpoints, signer sets,
+ * attestations, trust files, verifier keys, signed cuts, heads, pages and entries. Each decoder
+ * gets the same input. What a decoder accepts must survive a round trip, and nothing may verify
+ * against a key or root of the test. */
 #include "base/assert.h"
 #include "base/proto/msglog.h"
 #include "log/segment/frame.h"
@@ -22,6 +22,7 @@ static void fuzz_notes(struct buf *out, const uint8_t *data, size_t size)
 {
 	struct msglog_signers set = { .n = 1, .signer[0].node = 1 };
 	struct msglog_trust trust, again;
+	struct msglog_attestation a;
 	struct msglog_checkpoint c;
 	struct note_key key;
 
@@ -29,6 +30,13 @@ static void fuzz_notes(struct buf *out, const uint8_t *data, size_t size)
 		trust = (struct msglog_trust){ .quorum = 1 };
 		set.id = c.id;
 		AN(msglog_checkpoint_verify(&c, data, size, &trust, &set, NULL) == ERR_SIGNATURE);
+	}
+	if (!msglog_attestation_parse(&a, data, size, NULL)) {
+		set.id = (struct msglog_id){ .epoch = 1, .shards = 2 };
+		memset(set.id.cluster, 0xab, sizeof set.id.cluster);
+		set.version = a.signers_version;
+		memcpy(set.hash, a.note.root, SHA256_LEN);
+		AN(msglog_attestation_verify(&a, &set, NULL) == ERR_SIGNATURE);
 	}
 	if (!msglog_signers_parse(&set, data, size, NULL)) {
 		msglog_signers_put(out, &set);

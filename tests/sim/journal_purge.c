@@ -72,7 +72,7 @@ void journal_purge_check_end(struct run *r)
 			struct fsm *m = node_local_fsm(n, shard);
 
 			if (!m || !audit_is_attested(m, (uint32_t)node_id(n), 1,
-						     audit_get_state(m).signers_version))
+						     audit_attestation_round(m)))
 				continue;
 			r->coverage.seen[COVER_JOURNAL_PURGED]++;
 			for (uint32_t k = 0; k < ring->n_files; k++)

@@ -202,8 +202,10 @@ static void describe_attestation(struct buf *out, const struct record *r)
 		return;
 	}
 	in->p = name + strlen("/node/");
-	buf_printf(out, "node %" PRIu64 " has attested the erasures before offset %" PRIu64,
-		   note_get_number(in, UINT16_MAX), a.note.size);
+	buf_printf(out,
+		   "node %" PRIu64 " has attested the erasures before offset %" PRIu64
+		   " in round %" PRIu64,
+		   note_get_number(in, UINT16_MAX), a.note.size, a.round);
 }
 
 /* Appends a description of a system record. A double quote is preceded by `escape`; so is a

@@ -207,7 +207,7 @@ def test_erasure_is_certified_only_after_every_replica_has_attested(work_dir):
                              status=(VERIFIED, DELETED)).stdout
         assert all(f"node {i} has attested" in replay for i in cluster.nodes)
 
-        # The signer set was replaced while a node was down, which must not break the chain.
+        # Attestations while a node is down must not break the chain of a strict trust file.
         strict = auditor.trust.read_text().replace("\nquorum 2\n", "\nquorum 3\n")
         assert "\nquorum 3\n" in strict
         auditor.trust.write_text(strict)

@@ -254,7 +254,8 @@ static void cosign(struct buf *note, const char *nodes)
 static struct msglog_signers make_set(const struct msglog_signers *previous, const char *members,
 				      const char *endorsers)
 {
-	struct msglog_signers set = { .id.shards = 1, .version = previous->version + 1 };
+	struct msglog_signers set = { .id = { .shard = previous->id.shard, .shards = 1 },
+				      .version = previous->version + 1 };
 
 	memcpy(set.previous, previous->hash, SHA256_LEN);
 	for (; members[set.n]; set.n++) {
@@ -295,24 +296,11 @@ static void a_minority_cannot_change_the_signers(void **state)
 	assert_int_equal(walk(&first, 3, 2), 0);
 	assert_int_equal(walk(&third, 1, 2), 0);
 	assert_int_equal(walk(&first, 3, 3), ERR_SIGNATURE);
+	make_set(&first, "123", "12");
+	assert_int_equal(walk(&first, 2, 3), ERR_SIGNATURE);
 	make_set(&first, "145", "1145");
 	assert_int_equal(walk(&first, 2, 1), ERR_SIGNATURE);
 	assert_int_equal(walk(&third, 1, 2), ERR_SIGNATURE);
-	for (unsigned i = 0; i < 4; i++)
-		buf_release(&chain[i]);
-}
-
-static void the_quorum_does_not_apply_to_an_unchanged_set(void **state)
-{
-	struct msglog_signers first = make_set(&(struct msglog_signers){ 0 }, "123", "");
-	struct msglog_signers second = make_set(&first, "123", "12");
-
-	(void)state;
-	assert_int_equal(walk(&first, 2, 3), 0);
-	make_set(&second, "124", "12");
-	assert_int_equal(walk(&first, 3, 3), ERR_SIGNATURE);
-	make_set(&second, "123", "1");
-	assert_int_equal(walk(&first, 3, 1), ERR_SIGNATURE);
 	for (unsigned i = 0; i < 4; i++)
 		buf_release(&chain[i]);
 }
@@ -393,6 +381,66 @@ static void a_checkpoint_needs_a_majority_of_distinct_signers(void **state)
 	buf_release(&chain[1]);
 }
 
+static void store_set(const struct msglog_signers *set)
+{
+	struct buf checkpoint = BUF_INIT;
+	char origin[NOTE_NAME_MAX];
+
+	msglog_origin(origin, &set->id);
+	note_put_text(&checkpoint, origin, n_records(), roots[0]);
+	cosign(&checkpoint, "12");
+	assert_int_equal(RUN(audit_store_checkpoint, buf_bytes(&checkpoint), set->version - 1,
+			     buf_bytes(&chain[set->version]), 0)
+				 .status,
+			 ST_OK);
+	buf_release(&checkpoint);
+	buf_release(&chain[set->version]);
+}
+
+enum { JOIN, START };
+
+static int attest(const struct msglog_signers *set, unsigned node, uint64_t size, uint64_t round,
+		  bool starts_round)
+{
+	struct sign_key key = node_secret(node);
+	struct buf note = BUF_INIT;
+	int status;
+
+	msglog_attestation_put(&note, set, size, round, node, &key, 100);
+	status = RUN(audit_attest, buf_bytes(&note), starts_round).status;
+	buf_release(&note);
+	return status;
+}
+
+static void an_erasure_needs_all_attestations_of_one_round(void **state)
+{
+	struct msglog_signers first = make_set(&(struct msglog_signers){ .id.shard = fx->m.shard },
+					       "12", "");
+	struct msglog_signers second = make_set(&first, "13", "12");
+
+	(void)state;
+	add_users();
+	grow_to(10);
+	store_set(&first);
+	assert_int_equal(attest(&first, 1, 5, 2, JOIN), ST_CHANGED);
+	assert_int_equal(attest(&first, 1, 5, 2, START), ST_OK);
+	assert_int_equal(attest(&first, 2, 5, 2, START), ST_CHANGED);
+	assert_int_equal(attest(&first, 2, 5, 3, START), ST_OK);
+	assert_int_equal(attest(&first, 1, 5, 2, JOIN), ST_CHANGED);
+	assert_int_equal(audit_erased_end(&fx->m), 0);
+	assert_int_equal(attest(&first, 1, 5, 3, JOIN), ST_OK);
+	assert_int_equal(attest(&first, 1, 5, 3, JOIN), ST_EXISTS);
+	assert_int_equal(audit_erased_end(&fx->m), 5);
+
+	assert_int_equal(attest(&first, 1, 9, 3, JOIN), ST_OK);
+	store_set(&second);
+	assert_int_equal(attest(&first, 2, 9, 4, JOIN), ST_CHANGED);
+	assert_int_equal(attest(&second, 3, 9, 4, JOIN), ST_OK);
+	assert_int_equal(audit_erased_end(&fx->m), 5);
+	assert_int_equal(attest(&second, 1, 9, 4, JOIN), ST_OK);
+	assert_int_equal(audit_erased_end(&fx->m), 9);
+}
+
 int main(void)
 {
 #define SHARD_TEST(f) cmocka_unit_test_setup_teardown(f, setup_users, teardown_users)
@@ -404,7 +452,7 @@ int main(void)
 		SHARD_TEST(a_time_is_mapped_to_its_first_record),
 		SHARD_TEST(closing_raises_the_clock_inside_a_batch),
 		cmocka_unit_test(a_minority_cannot_change_the_signers),
-		cmocka_unit_test(the_quorum_does_not_apply_to_an_unchanged_set),
+		SHARD_TEST(an_erasure_needs_all_attestations_of_one_round),
 		cmocka_unit_test(added_shards_are_trusted_only_through_endorsed_pins),
 		cmocka_unit_test(a_checkpoint_needs_a_majority_of_distinct_signers),
 	};

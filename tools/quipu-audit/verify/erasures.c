@@ -16,9 +16,10 @@ struct held_account {
 	uint64_t released_ms; /* of the latest release */
 };
 
-/* The attestations of one shard. Only those of the latest signer set so far count. */
+/* The attestations of one shard. Only those of the latest signer set and round so far count. */
 struct shard_progress {
 	uint64_t signers_version; /* of the latest RECORD_SIGNERS, or 0 */
+	uint64_t round;
 	struct msglog_signers set;
 	struct msglog_signers current; /* The set of the latest checkpoint. */
 	uint64_t size[MSGLOG_SIGNERS_MAX], time_s[MSGLOG_SIGNERS_MAX]; /* per member */
@@ -178,6 +179,7 @@ static enum finding_class add_attestation(struct erasures *x, struct reader *rea
 
 	if (msglog_attestation_parse(&a, r->payload, r->payload_len, NULL) ||
 	    a.note.size > r->offset ||
+	    (a.signers_version == set.version && a.round < progress->round) ||
 	    a.signers_version < max_u64(set.version, progress->signers_version) ||
 	    a.signers_version > reader->signers.version)
 		return FINDING_NONE;
@@ -185,8 +187,9 @@ static enum finding_class add_attestation(struct erasures *x, struct reader *rea
 		return reader->finding.class;
 	if (msglog_attestation_verify(&a, &set, NULL))
 		return FINDING_NONE;
-	if (set.version > progress->set.version) {
+	if (set.version > progress->set.version || a.round > progress->round) {
 		progress->set = set;
+		progress->round = a.round;
 		memset(progress->size, 0, sizeof progress->size);
 	}
 	if (a.note.size > progress->size[a.member]) {
