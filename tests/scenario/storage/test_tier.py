@@ -333,6 +333,16 @@ def test_objects_that_are_lost_together_with_the_marker_are_reported(node, bucke
     until(lambda: metric(node, "tier_missing_objects"), "the metric of the alert")
 
 
+def test_damaged_object_is_reported_while_the_marker_is_missing(node, bucket):
+    (alice,), (bob,) = new_accounts(node, 2)
+    await_tiered(bucket, [node], *fill(node, alice, bob, 1))
+    node.stop()
+    shutil.rmtree(bucket / "markers")
+    for path in objects(bucket):
+        path.write_bytes(bytes(path.stat().st_size))
+    node.start().process.wait_line("event=tier_object_missing")
+
+
 def test_leader_with_local_files_replaces_a_lost_object(bucket):
     settings = [*TIERED, f"tier.location={bucket}", "placement.automatic=no"]
     with Cluster(shards=1, settings=settings) as cluster:
@@ -501,6 +511,21 @@ def test_backup_is_complete_without_the_bucket(node, bucket, work_dir):
     restore(auditor, backup, f"tier.location={bucket}")
     assert inbox(node, bob) == bodies and not old_directory.exists()
     await_tiered(bucket, [node], *fill(node, bob, alice, 1))
+
+
+def test_restore_needs_the_location_after_all_objects_were_deleted(node, bucket, work_dir):
+    (alice,), (bob,) = new_accounts(node, 2)
+    await_tiered(bucket, [node], *fill(node, alice, bob, 1))
+    node.stop()
+    node.set("tier.age=1d")
+    node.start().admin("retention-minimum", seconds=0)
+    node.admin("retention-ttl", seconds=1)
+    until(lambda: not objects(bucket), "the deletion")
+    backup = Auditor(node, work_dir).back_up("backup")
+    assert not list(backup.glob("*/seg/*.obj"))
+    result = run_program("quipuctl", "--from", backup, "--data", work_dir / "untiered", "restore",
+                         status=1)
+    assert "set tier.location" in result.stderr
 
 
 def test_trial_restore_into_the_same_bucket_leaves_the_original_objects(node, bucket, work_dir):

@@ -83,7 +83,7 @@ static bool attest(unsigned node, uint64_t round)
 	bool complete;
 	size_t n;
 
-	msglog_attestation_put(&note, &reader.signers, 1, round, node, &keys[node], 100);
+	msglog_attestation_put(&note, &reader.signers, 1, round, node, &keys[node], 100 + node);
 	append(RECORD_ATTESTATION, buf_bytes(&note));
 	buf_release(&note);
 	list = erasures_list(erasures, &n);
@@ -99,6 +99,19 @@ static void only_the_attestations_of_the_latest_round_count(void **)
 	assert_false(attest(2, 3));
 	assert_false(attest(1, 2));
 	assert_true(attest(1, 3));
+}
+
+/* The records have the time 0, which the leader has chosen. */
+static void an_erasure_is_dated_by_the_signatures(void **)
+{
+	struct erasure_status *list;
+	size_t n;
+
+	attest(1, 1);
+	assert_true(attest(2, 1));
+	list = erasures_list(erasures, &n);
+	assert_int_equal(list->parts->attested_s, 102);
+	free(list);
 }
 
 static void an_attestation_has_the_documented_text(void **)
@@ -122,6 +135,7 @@ int main(void)
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 	const struct CMUnitTest tests[] = {
 		TEST(only_the_attestations_of_the_latest_round_count),
+		TEST(an_erasure_is_dated_by_the_signatures),
 		TEST(an_attestation_has_the_documented_text),
 	};
 
