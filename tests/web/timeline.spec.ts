@@ -459,11 +459,10 @@ test('a long timeline keeps its position', async ({ startServer, newUser }) => {
     await expect.poll(distanceToEnd).toBeLessThan(2);
     await log(a).evaluate((list) => (list.scrollTop -= 20));
     expect(await distanceToEnd()).toBeCloseTo(20, -0.5);
-    for (const padding of ['30px', '60px']) {
-      await log(a)
-        .getByRole('article')
-        .first()
-        .evaluate((row, padding) => (row.style.paddingTop = padding), padding);
+    const row = await log(a).getByRole('article').first().elementHandle();
+    // A row that kept its padding would shrink whenever the list renders it again.
+    for (const padding of ['30px', '60px', '']) {
+      await row!.evaluate((row, padding) => (row.style.paddingTop = padding), padding);
       expect(await distanceToEnd()).toBeCloseTo(20, -0.5);
     }
   });
