@@ -24,7 +24,8 @@ class Shim:
         self.path.write_bytes(bytes(4096))
         with open(self.path, "r+b") as f:
             self.map = mmap.mmap(f.fileno(), 4096)
-        self.wrap = ["env", f"LD_PRELOAD={BUILD / 'torture-shim.so'}", f"QUIPU_SHIM={path}"]
+        preload = ["env", f"LD_PRELOAD={BUILD / 'torture-shim.so'}", f"QUIPU_SHIM={path}"]
+        self.wrap = [] if SANITIZED else preload
 
     def __setitem__(self, name, value):
         if SANITIZED:
